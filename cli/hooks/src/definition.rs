@@ -1,11 +1,12 @@
 //! The file that defines a hook.
 
+use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
 use pickbox_admin::path_text;
-use pickbox_client::physical;
+use pickbox_client::{keeping_links, physical};
 use pickbox_host::exit::CliError;
 use pickbox_host::text::duration;
 use pickbox_store::name::RelPath;
@@ -19,9 +20,13 @@ const HEAD: &str =
 /// A hook as it is stored. The keys are the flags of `pickbox hook add`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
+#[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub struct HookDefinition {
-    /// The top of the folder.
-    pub folder: PathBuf,
+    /// The top of the folder. The file of a hook for all folders has none.
+    pub folder: Option<PathBuf>,
+    /// Whether it runs for each folder and mirror that is set up on the host.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub all_folders: bool,
     /// The admin address of its daemon, if the folder has no settings in /etc/pickbox.
     pub(super) addr: Option<String>,
     /// The path from the top of the folder, with the escapes of the protocol.
@@ -44,11 +49,15 @@ pub struct HookDefinition {
 }
 
 impl HookDefinition {
-    /// The definition of a job in a folder.
+    /// The definition of a job in a folder, or in all folders.
     ///
     /// # Errors
     /// If the command is not UTF-8.
-    pub fn new(folder: PathBuf, addr: Option<String>, job: &HookJob) -> Result<Self, CliError> {
+    pub fn new(
+        folder: Option<PathBuf>,
+        addr: Option<String>,
+        job: &HookJob,
+    ) -> Result<Self, CliError> {
         let command = job.command.iter().map(|word| word.to_str().map(str::to_owned));
         let command = command.collect::<Option<_>>().ok_or_else(|| {
             CliError::Usage(
@@ -62,6 +71,7 @@ impl HookDefinition {
             })
         };
         Ok(Self {
+            all_folders: folder.is_none(),
             folder,
             addr,
             on: job.path.as_ref().map(path_word),
@@ -80,7 +90,22 @@ impl HookDefinition {
     /// Reads a file. The error says what is wrong in it.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let definition: Self = toml::from_str(text).map_err(|error| mistake(text, &error))?;
+        if definition.all_folders && (definition.folder.is_some() || definition.addr.is_some()) {
+            return Err("`all-folders` cannot be combined with `folder` or `addr`".to_owned());
+        }
         definition.job().map(|_| definition)
+    }
+
+    /// The top of the folder, without symlinks.
+    #[must_use]
+    pub fn top(&self) -> Option<PathBuf> {
+        self.folder.as_deref().map(physical)
+    }
+
+    /// Whether there is a folder that both hooks run for.
+    #[must_use]
+    pub fn shares_folder(&self, other: &Self) -> bool {
+        self.top().zip(other.top()).is_none_or(|(own, other)| own == other)
     }
 
     pub(super) fn to_text(&self) -> Result<String, CliError> {
@@ -95,14 +120,18 @@ impl HookDefinition {
     /// # Errors
     /// With the reason, if a setting is not valid.
     pub fn job(&self) -> Result<HookJob, String> {
-        let path = match (self.on.as_deref(), self.on_status) {
-            (None, true) => None,
-            (Some(text), false) => Some(self.path_of(text).map_err(|why| format!("on: {why}"))?),
+        let path = match (self.on.as_deref(), self.on_status, &self.folder) {
+            (_, _, None) if !self.all_folders => return Err("missing field `folder`".to_owned()),
+            (_, _, Some(folder)) if folder.is_relative() => {
+                return Err("folder: expected an absolute path".to_owned());
+            }
+            (None, true, _) => None,
+            (Some(text), false, Some(folder)) => {
+                Some(path_in(folder, text).map_err(|why| format!("on: {why}"))?)
+            }
+            (_, false, None) => return Err("`all-folders` needs `on-status = true`".to_owned()),
             _ => return Err("it needs either `on` or `on-status = true`".to_owned()),
         };
-        if self.folder.is_relative() {
-            return Err("folder: expected an absolute path".to_owned());
-        }
         let duration = |key: &str, text: &Option<String>| {
             text.as_deref().map(duration::parse).transpose().map_err(|why| format!("{key}: {why}"))
         };
@@ -120,24 +149,29 @@ impl HookDefinition {
         job.validate().map_err(|error| error.to_string())?;
         Ok(job)
     }
+}
 
-    /// Reads a path from the top of the folder, or an absolute one in it.
-    fn path_of(&self, text: &str) -> Result<RelPath, String> {
-        let mut path = Path::new(text.trim_end_matches('/'));
-        if path.is_absolute() {
-            let within = path
-                .strip_prefix(&self.folder)
-                .or_else(|_| path.strip_prefix(physical(&self.folder)));
-            // As on the command line, a slash may stand for the top of the folder.
-            let from_top = path.strip_prefix("/").unwrap_or(path);
-            let is_from_top = from_top.iter().nth(1).is_none()
-                || from_top.iter().take(1).all(|top| self.folder.join(top).is_dir());
-            path = within
-                .or_else(|error| is_from_top.then_some(from_top).ok_or(error))
-                .map_err(|_| format!("{text} is not in the folder"))?;
-        }
+/// Reads a path from the top of the folder, or an absolute one that leads into it.
+fn path_in(folder: &Path, text: &str) -> Result<RelPath, String> {
+    let decoded = |path: &Path| {
         let plain: PathBuf = path.components().filter(|part| *part != Component::CurDir).collect();
         path_text::from_line(plain.as_os_str().as_bytes()).map_err(|error| error.to_string())
+    };
+    let (path, top) = (Path::new(text.trim_end_matches('/')), physical(folder));
+    let Ok(from_top) = path.strip_prefix("/") else { return decoded(path) };
+    if let Ok(within) = path.strip_prefix(folder).or_else(|_| path.strip_prefix(&top)) {
+        return decoded(within);
+    }
+    // As on the command line, a slash may stand for the top of the folder.
+    let from_top = decoded(from_top)?;
+    let names = Path::new(OsStr::from_bytes(from_top.as_bytes()));
+    if names.iter().nth(1).is_none() {
+        return Ok(from_top);
+    }
+    match keeping_links(&top, &Path::new("/").join(names)) {
+        Some(within) => Ok(within),
+        None if names.iter().take(1).all(|first| folder.join(first).is_dir()) => Ok(from_top),
+        None => Err(format!("{text} is not in the folder")),
     }
 }
 
@@ -150,7 +184,8 @@ fn duration_text<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D
 }
 
 /// The error in one line. It does not quote the line, which may have a password: other hosts show the error too.
-fn mistake(text: &str, error: &toml::de::Error) -> String {
+#[must_use]
+pub fn mistake(text: &str, error: &toml::de::Error) -> String {
     let before = error.span().filter(|span| span.end > 0).and_then(|span| text.get(..span.start));
     let line = before.map(|before| format!("line {}: ", before.matches('\n').count() + 1));
     line.unwrap_or_default() + error.message()
@@ -194,6 +229,23 @@ mod tests {
     }
 
     #[test]
+    fn a_hook_covers_all_folders_only_if_its_file_says_so() {
+        let read = |lines: &str| HookDefinition::parse(&format!("command = ['true']\n{lines}"));
+        let job = HookJob { path: None, ..HookJob::example("") };
+        let wanted = HookDefinition::new(None, None, &job).unwrap();
+        assert_eq!(read("on-status = true\nall-folders = true"), Ok(wanted));
+        for (lines, words) in [
+            ("on-status = true", "missing field `folder`"),
+            ("on = 'site'\nall-folders = true", "needs `on-status = true`"),
+            ("on-status = true\nall-folders = true\nfolder = '/srv'", "cannot be combined"),
+            ("on-status = true\nall-folders = true\naddr = 'unix:/a'", "cannot be combined"),
+        ] {
+            let error = read(lines).unwrap_err();
+            assert!(error.contains(words), "{error}");
+        }
+    }
+
+    #[test]
     fn values_may_be_written_as_on_the_command_line() {
         let (timeout, quiet_time) =
             (Some(Duration::from_mins(1)), Some(Duration::from_millis(500)));
@@ -230,7 +282,7 @@ mod tests {
                 quiet_time: Some(Duration::from_millis(quiet_ms)),
                 ..HookJob::example("")
             };
-            let text = HookDefinition::new("/srv".into(), None, &job).unwrap().to_text().unwrap();
+            let text = HookDefinition::new(Some("/srv".into()), None, &job).unwrap().to_text().unwrap();
             prop_assert_eq!(HookDefinition::parse(&text).unwrap().job(), Ok(job));
         }
     }

@@ -22,8 +22,11 @@ pub fn owners(files: &HookFiles) -> Vec<Target> {
     let target = |addr: Option<String>, source: &Path| {
         check_writers(source).ok().and_then(|()| ask::target(&addr?, None).ok())
     };
-    let named = salvage(&text, "folder")
-        .and_then(|folder| of_folder(Path::new(&folder)))
+    let named = files
+        .covered
+        .clone()
+        .or_else(|| salvage(&text, "folder").map(Into::into))
+        .and_then(|folder| of_folder(&folder))
         .or_else(|| target(salvage(&text, "addr"), &files.definition));
     let former = target(files.state.load().daemon, &files.state.0);
     let mut all: Vec<_> = former.into_iter().chain(named).collect();

@@ -10,6 +10,7 @@ use pickbox_admin::client::{Address, Target};
 use pickbox_client::{ask, physical};
 use pickbox_host::exit::CliError;
 use pickbox_host::installed::nodes::InstalledNode;
+use pickbox_host::installed::undone::undone_folders;
 use pickbox_host::installed::{installed_mirrors, installed_nodes};
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::hook_status::{HOOK_NAME_BYTES_MAX, is_hook_name};
@@ -24,6 +25,8 @@ const DEFINITIONS: &str = "/etc/pickbox/hooks";
 const STATES: &str = "/var/lib/pickbox-hooks";
 /// The variable that names another directory for both.
 const VARIABLE: &str = "PICKBOX_HOOKS";
+/// The directory for the hooks that cover all folders.
+const ALL_FOLDERS: &str = "all-folders";
 
 /// The files of one hook.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +37,8 @@ pub struct HookFiles {
     pub definition: PathBuf,
     /// The directory with its progress.
     pub state: HookStateDirectory,
+    /// The folder that this progress is about, if the file defines a hook for all folders.
+    pub covered: Option<PathBuf>,
 }
 
 /// The directories with the hooks of this host.
@@ -70,17 +75,25 @@ impl HookRegistry {
         &self.definitions
     }
 
+    /// Whether the whole directory is gone. That is a loss, while deleting a file in it removes a hook on purpose.
+    pub(super) fn is_lost(&self) -> bool {
+        !self.definitions.exists()
+    }
+
+    /// The directory with the removals that a daemon has not heard of. No hook has a hidden name.
+    pub(super) fn removals(&self) -> PathBuf {
+        self.states.join(".removed")
+    }
+
     /// Stands for the hooks that are unknown because the directory cannot be listed.
     pub(super) fn unlisted(&self) -> HookFiles {
         self.files(Path::new(""), ".unlisted")
     }
 
     /// The place for a new hook. Each folder has a directory, so that two folders can have hooks of the same name.
-    pub fn files_for(&self, folder: &Path, name: &str) -> HookFiles {
-        let last = folder.file_name().unwrap_or_default().to_string_lossy();
-        let plain: String = last.chars().filter(char::is_ascii_alphanumeric).take(32).collect();
-        let hash = short_hash([folder.as_os_str().as_encoded_bytes()]);
-        self.files(Path::new(&format!("{plain}-{hash}")), name)
+    #[must_use]
+    pub fn files_for(&self, folder: Option<&Path>, name: &str) -> HookFiles {
+        self.files(&folder.map_or(ALL_FOLDERS.into(), directory_name), name)
     }
 
     fn files(&self, group: &Path, name: &str) -> HookFiles {
@@ -88,14 +101,23 @@ impl HookRegistry {
             name: name.to_owned(),
             definition: self.definitions.join(group).join(format!("{name}.toml")),
             state: HookStateDirectory(self.states.join(group).join(name)),
+            covered: None,
         }
     }
 
-    /// All hooks: the files `NAME.toml` in the directory and in its subdirectories, except hidden ones.
+    /// All hooks as they run: one for all folders is listed once for each.
     ///
     /// # Errors
     /// If the directory cannot be listed.
     pub fn all(&self) -> Result<Vec<HookFiles>, CliError> {
+        Ok(self.stored()?.iter().flat_map(HookFiles::for_each_folder).collect())
+    }
+
+    /// The files `NAME.toml` in the directory and in its subdirectories, except hidden ones.
+    ///
+    /// # Errors
+    /// If the directory cannot be listed.
+    pub fn stored(&self) -> Result<Vec<HookFiles>, CliError> {
         let list = || -> io::Result<Vec<HookFiles>> {
             let mut all = Vec::new();
             for group in [PathBuf::new()].into_iter().chain(names_in(&self.definitions)?) {
@@ -112,16 +134,23 @@ impl HookRegistry {
         list().map_err(CliError::local(format!("Cannot list {}", shell_path(&self.definitions))))
     }
 
-    /// The valid hooks.
+    /// The valid files.
     ///
     /// # Errors
     /// If the directory cannot be listed.
     pub fn definitions(&self) -> Result<Vec<(HookFiles, HookDefinition)>, CliError> {
-        let all = self.all()?.into_iter();
+        let all = self.stored()?.into_iter();
         Ok(all
             .filter_map(|files| files.read().ok().map(|definition| (files, definition)))
             .collect())
     }
+}
+
+/// The name of the directory for the hooks of a folder.
+fn directory_name(folder: &Path) -> PathBuf {
+    let last = folder.file_name().unwrap_or_default().to_string_lossy();
+    let plain: String = last.chars().filter(char::is_ascii_alphanumeric).take(32).collect();
+    format!("{plain}-{}", short_hash([folder.as_os_str().as_encoded_bytes()])).into()
 }
 
 /// The names in a directory, in order. What is missing or is no directory has none.
@@ -139,6 +168,22 @@ fn names_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 impl HookFiles {
+    /// The hooks that a stored file stands for: itself, or one for each of the [`covered_folders`].
+    #[must_use]
+    pub fn for_each_folder(&self) -> Vec<Self> {
+        if self.read().is_ok_and(|it| it.folder.is_none()) {
+            covered_folders().into_iter().map(|folder| self.covering(folder)).collect()
+        } else {
+            vec![self.clone()]
+        }
+    }
+
+    /// The part of a hook for all folders that runs for this one.
+    fn covering(&self, folder: PathBuf) -> Self {
+        let state = HookStateDirectory(self.state.0.join(directory_name(&folder)));
+        Self { state, covered: Some(folder), ..self.clone() }
+    }
+
     /// Whether the definition is there.
     #[must_use]
     pub fn exists(&self) -> bool {
@@ -170,7 +215,9 @@ impl HookFiles {
         }
         let bytes = self.bytes().map_err(CliError::local(format!("Cannot read {shown}")))?;
         let text = str::from_utf8(&bytes).map_err(|_| invalid("it must be saved as UTF-8"))?;
-        HookDefinition::parse(text).map_err(|why| invalid(&why))
+        let mut definition = HookDefinition::parse(text).map_err(|why| invalid(&why))?;
+        definition.folder = definition.folder.or_else(|| self.covered.clone());
+        Ok(definition)
     }
 
     /// Replaces the definition.
@@ -201,14 +248,31 @@ impl HookFiles {
             .map_err(CliError::local(format!("Cannot remove {}", shell_path(&self.definition))))
     }
 
+    /// The hooks that would run if this definition were stored here: one for each of its folders.
+    ///
+    /// # Errors
+    /// As for [`Self::hook`].
+    pub fn hooks(&self, definition: &HookDefinition) -> Result<Vec<(Self, Hook)>, CliError> {
+        if definition.folder.is_some() {
+            return Ok(vec![(self.clone(), self.hook(definition)?)]);
+        }
+        let for_folder = |folder: PathBuf| {
+            let mut definition = definition.clone();
+            definition.folder = Some(folder.clone());
+            let files = self.covering(folder);
+            files.hook(&definition).map(|hook| (files, hook))
+        };
+        covered_folders().into_iter().map(for_folder).collect()
+    }
+
     /// The hook with this definition, if it is safe to run.
     ///
     /// # Errors
     /// If the definition is invalid or unsafe, or its daemon is unknown.
     pub fn hook(&self, definition: &HookDefinition) -> Result<Hook, CliError> {
         let job = definition.job().map_err(CliError::Usage)?;
-        let (folder, installed) = (physical(&definition.folder), installed_nodes());
-        let folders = replicated_folders(Some(&folder), &installed);
+        let (folder, installed) = (definition.top(), installed_nodes());
+        let folders = replicated_folders(folder.as_deref(), &installed);
         for place in [&self.definition, &self.state.0] {
             refuse_within(&folders, place, "Hooks are never taken from a replicated folder")?;
             check_writers(place)?;
@@ -220,13 +284,7 @@ impl HookFiles {
         }
         job.copy_to.as_deref().map_or(Ok(()), |link| check_link(&folders, link))?;
         let target = target_of(definition, &installed)?;
-        Ok(Hook {
-            name: self.name.clone(),
-            target,
-            folder: Some(folder),
-            job,
-            host: HookHost::Service,
-        })
+        Ok(Hook { name: self.name.clone(), target, folder, job, host: HookHost::Service })
     }
 }
 
@@ -241,7 +299,7 @@ pub fn target_of(
     if let Some(addr) = &definition.addr {
         return ask::target(addr, None);
     }
-    let folder = physical(&definition.folder);
+    let folder = definition.top().ok_or_else(no_folder)?;
     let found = set_up_daemons(installed).into_iter().find(|(top, _)| *top == folder);
     found.map(|(_, target)| target).ok_or_else(|| {
         CliError::Cluster(format!(
@@ -251,8 +309,27 @@ pub fn target_of(
     })
 }
 
+/// The folders that a hook for all folders runs for: the folders and mirrors that are set up and not undone.
+#[must_use]
+pub fn covered_folders() -> Vec<PathBuf> {
+    let undone = undone_folders();
+    let all = set_up_daemons(&installed_nodes()).into_iter().map(|(top, _)| top);
+    all.filter(|top| !undone.contains(top)).collect()
+}
+
+/// The error for a hook for all folders on a host that has none.
+#[must_use]
+pub fn no_folder() -> CliError {
+    CliError::Usage(
+        "--all-folders covers the folders that are set up on this host, and there are none. Run `pickbox setup` \
+         first. For a daemon that you start yourself, add the hook with --folder PATH instead."
+            .to_owned(),
+    )
+}
+
 /// The folders and mirrors that are set up on this host, each with its daemon.
-pub(super) fn set_up_daemons(installed: &[InstalledNode]) -> Vec<(PathBuf, Target)> {
+#[must_use]
+pub fn set_up_daemons(installed: &[InstalledNode]) -> Vec<(PathBuf, Target)> {
     let nodes = installed.iter().map(|node| {
         (
             physical(&node.folder),
@@ -286,8 +363,8 @@ mod tests {
                 is_system: false,
             };
             let definition =
-                HookDefinition::new(folder.clone(), Some("unix:/a".into()), job).unwrap();
-            let files = registry.files_for(&folder, "a");
+                HookDefinition::new(Some(folder.clone()), Some("unix:/a".into()), job).unwrap();
+            let files = registry.files_for(Some(&folder), "a");
             files.write(&definition).unwrap();
             assert_eq!(registry.definitions().unwrap(), [(files.clone(), definition.clone())]);
             files.hook(&definition).err().map(|error| error.to_string()).unwrap_or_default()

@@ -6,6 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::installed::host_files::HostFiles;
+use pickbox_host::installed::nodes::has_unreadable;
+use pickbox_host::installed::undone::undone_folders;
 use pickbox_host::signals::stop_signals;
 use pickbox_host::text::output::say;
 use pickbox_host::threads::ThreadGroup;
@@ -19,7 +22,7 @@ use crate::invalid::{InvalidHook, InvalidReports};
 use crate::recipients::check_address;
 use crate::registry::{HookFiles, HookRegistry};
 use crate::state_directory::HookStateDirectory;
-use crate::worker;
+use crate::{removals, worker};
 
 /// How often the definitions and the requests are read.
 const LOOK: Duration = Duration::from_secs(1);
@@ -101,10 +104,31 @@ enum Runner {
     Other,
 }
 
-/// The hooks of the service, by the paths of their definitions.
+/// A hook that the service has started.
+struct ServedHook {
+    files: HookFiles,
+    definition: HookDefinition,
+    worker: RunningHook,
+}
+
+impl ServedHook {
+    /// Stops a hook that the registry no longer lists. Its daemon forgets it only if its file is gone, or is now about
+    /// another folder.
+    fn stop_unlisted(&self, registry: &HookRegistry) {
+        let is_final = match self.files.read() {
+            // A mistake in the settings of a folder must not silence its alert.
+            Ok(now) if now == self.definition && has_unreadable(&HostFiles::real()) => return,
+            Ok(now) => !now.shares_folder(&self.definition),
+            Err(_) => !self.files.exists() && !registry.is_lost(),
+        };
+        self.worker.stop(StopOrder { deadline: clock::now() + GRACE, is_final });
+    }
+}
+
+/// The hooks of the service, by their state directories.
 #[derive(Default)]
 struct HookService {
-    running: BTreeMap<PathBuf, (HookDefinition, RunningHook)>,
+    running: BTreeMap<PathBuf, ServedHook>,
     invalid: InvalidReports,
     /// The problems that were logged, and that still exist.
     problems: Vec<String>,
@@ -124,12 +148,16 @@ pub fn serve() -> Result<Exit, CliError> {
             break;
         }
     }
-    let order = StopOrder { deadline: clock::now() + GRACE, is_final: false };
-    for (_, hook) in service.running.values() {
-        hook.stop(order);
+    // Configuration management may delete a file and restart the runner within one look.
+    if let Ok(listed) = registry.all() {
+        service.stop_unlisted(&registry, &listed);
     }
-    for (_, hook) in service.running.into_values() {
-        hook.join();
+    let order = StopOrder { deadline: clock::now() + GRACE, is_final: false };
+    for hook in service.running.values() {
+        hook.worker.stop(order);
+    }
+    for hook in service.running.into_values() {
+        hook.worker.join();
     }
     Ok(Exit::Ok)
 }
@@ -137,8 +165,8 @@ pub fn serve() -> Result<Exit, CliError> {
 impl HookService {
     fn update(&mut self, registry: &HookRegistry) {
         let (mut problems, mut invalid) = (Vec::new(), Vec::new());
-        self.running.retain(|_, (_, hook)| {
-            let ending = hook.ending();
+        self.running.retain(|_, hook| {
+            let ending = hook.worker.ending();
             problems.extend(ending.iter().filter(|text| !text.is_empty()).cloned());
             ending.is_none()
         });
@@ -148,13 +176,10 @@ impl HookService {
                 invalid.push(InvalidHook { files: registry.unlisted(), why: error.to_string() });
             }
             Ok(all) => {
-                for (path, (_, hook)) in &self.running {
-                    if !all.iter().any(|files| files.definition == *path) {
-                        hook.stop(StopOrder { deadline: clock::now() + GRACE, is_final: true });
-                    }
-                }
+                self.stop_unlisted(registry, &all);
+                let undone = undone_folders();
                 for files in all {
-                    match self.update_hook(&files) {
+                    match self.update_hook(registry, &files, &undone) {
                         Ok(Runner::This) => {}
                         Ok(Runner::Other) => problems
                             .push(format!("hook {}: another process is running it", files.name)),
@@ -166,28 +191,56 @@ impl HookService {
                 }
             }
         }
-        let running: Vec<_> = self.running.values().map(|(_, it)| &it.hook).collect();
+        let running: Vec<_> = self.running.values().map(|it| &it.worker.hook).collect();
+        if registry.is_lost() {
+            self.invalid.abandon();
+        }
         self.invalid.update(invalid, &running);
+        removals::deliver(registry);
         problems.iter().filter(|text| !self.problems.contains(text)).for_each(say);
         self.problems = problems;
     }
 
-    /// Starts a hook that is new. One whose definition has changed is stopped, and started by a later call.
-    fn update_hook(&mut self, files: &HookFiles) -> Result<Runner, CliError> {
+    fn stop_unlisted(&self, registry: &HookRegistry, listed: &[HookFiles]) {
+        for hook in self.running.values().filter(|it| !listed.contains(&it.files)) {
+            hook.stop_unlisted(registry);
+        }
+    }
+
+    /// Starts a hook that is new. One whose definition has changed is stopped, and started by a later call. The hooks
+    /// of the `undone` folders rest until these are set up again.
+    fn update_hook(
+        &mut self,
+        registry: &HookRegistry,
+        files: &HookFiles,
+        undone: &[PathBuf],
+    ) -> Result<Runner, CliError> {
         let definition = files.read();
-        if let Some((known, hook)) = self.running.get_mut(&files.definition) {
-            if definition.as_ref().ok() == Some(known) {
+        let top = definition.as_ref().ok().and_then(HookDefinition::top);
+        let is_resting = top.is_some_and(|top| undone.contains(&top));
+        if let Some(ServedHook { definition: known, worker: hook, .. }) =
+            self.running.get_mut(&files.state.0)
+        {
+            if definition.as_ref().ok() == Some(known) && !is_resting {
                 hook.pass_request();
             } else {
-                hook.stop(StopOrder { deadline: clock::now() + GRACE, is_final: !files.exists() });
+                hook.stop(StopOrder {
+                    deadline: clock::now() + GRACE,
+                    is_final: !files.exists() && !registry.is_lost(),
+                });
             }
             return Ok(Runner::This);
         }
         let definition = definition?;
-        let is_twin = |(path, (other, _)): &(&PathBuf, &(HookDefinition, _))| {
-            path.file_name() == files.definition.file_name() && other.folder == definition.folder
+        let is_twin = |it: &&ServedHook| {
+            it.files.name == files.name && it.definition.shares_folder(&definition)
         };
-        if let Some((twin, _)) = self.running.iter().find(is_twin) {
+        let twin = self.running.values().find(is_twin).map(|it| &it.files.definition);
+        // A twin with the same file is its former definition, which is being stopped.
+        if is_resting || twin == Some(&files.definition) {
+            return Ok(Runner::This);
+        }
+        if let Some(twin) = twin {
             let [own, twin] = [&files.definition, twin].map(shell_path);
             return Err(CliError::Cluster(format!(
                 "{own} is not run, since {twin} defines the same hook"
@@ -196,10 +249,14 @@ impl HookService {
         let hook = files.hook(&definition)?;
         check_address(files, &hook)?;
         self.invalid.give_way(&files.name);
+        removals::withdraw(registry, &hook);
         let Some(started) = RunningHook::start(hook, Some(files.state.clone()))? else {
             return Ok(Runner::Other);
         };
-        self.running.insert(files.definition.clone(), (definition, started));
+        self.running.insert(
+            files.state.0.clone(),
+            ServedHook { files: files.clone(), definition, worker: started },
+        );
         Ok(Runner::This)
     }
 }

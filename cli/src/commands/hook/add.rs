@@ -5,15 +5,15 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use pickbox_admin::client::{Address, Target};
-use pickbox_admin::node::Freshness;
 use pickbox_admin::status::Role;
 use pickbox_client::ask::fetch_status;
 use pickbox_client::{Access, Session, SharedFlags, hook_reports, physical};
 use pickbox_hooks::definition::HookDefinition;
-use pickbox_hooks::hook::HookJob;
+use pickbox_hooks::hook::{Hook, HookJob};
 use pickbox_hooks::journal::first_status;
 use pickbox_hooks::live_link::{LiveLink, absolute_link};
-use pickbox_hooks::registry::{HookFiles, HookRegistry};
+use pickbox_hooks::readers::HookCopy;
+use pickbox_hooks::registry::{HookFiles, HookRegistry, covered_folders, no_folder};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::installed::installed_nodes;
 use pickbox_host::text::output::{say, show_json, show_text};
@@ -24,7 +24,8 @@ use pickbox_store::name::RelPath;
 use serde::Serialize;
 
 use super::arguments::AddHook;
-use super::manage::{await_replaced, folder_of};
+use super::manage::{await_replaced, folder_of, mention_frozen, remove_files};
+use crate::shared::followed_path::followed_path;
 
 /// The output of `--json`.
 #[derive(Serialize)]
@@ -37,14 +38,104 @@ struct AddedHook<'a> {
     started: bool,
 }
 
+/// The hook that the command line asks for.
+struct WantedHook {
+    definition: HookDefinition,
+    /// What 0.4.0 stored for the same command line, with the symlinks in the path resolved.
+    outdated: Option<HookDefinition>,
+    /// When it runs, in words.
+    occasion: String,
+}
+
 pub(super) fn add(
     arguments: &AddHook,
     shared: &SharedFlags,
     command: &[OsString],
 ) -> Result<Exit, CliError> {
-    let (name, mut job) = (&arguments.name, job_of(arguments, command)?);
+    let (name, job) = (&arguments.name, job_of(arguments, command)?);
     let registry = HookRegistry::open()?;
-    let session = Session::open(shared, arguments.on.as_deref().as_slice())?;
+    let wanted = if arguments.all_folders {
+        for_all_folders(shared, &job)?
+    } else {
+        for_one_folder(arguments.on.as_deref(), shared, job)?
+    };
+    let (files, formers) = find_place(&registry, name, &wanted.definition)?;
+    checked_hooks(&files, &wanted.definition)?;
+    let stored = files.read().ok();
+    let changed = stored.as_ref() != Some(&wanted.definition) || !formers.is_empty();
+    let is_outdated = stored.is_some() && stored == wanted.outdated;
+    if changed
+        && !arguments.replace
+        && !is_outdated
+        && let Some(other) = formers.iter().chain([&files]).find(|it| it.exists())
+    {
+        return Err(CliError::Cluster(format!(
+            "This host already has a different hook {name} ({}). Pass --replace to replace it, or choose another name.",
+            shell_path(&other.definition)
+        )));
+    }
+    if changed {
+        store(&files, &wanted.definition, &formers)?;
+    }
+    let started = registry.is_system && start_hook_runner()?;
+    if shared.json {
+        show_json(&AddedHook { name, file: &files.definition, changed, started })?;
+        return Ok(Exit::Ok);
+    }
+    let what = if changed { "was added" } else { "exists already" };
+    show_text(&format!("The hook {name} {what} on this host. It runs {}.\n", wanted.occasion))?;
+    if arguments.on_status
+        && !arguments.all_folders
+        && !shared.chooses_node()
+        && covered_folders().len() > 1
+    {
+        say(
+            "It does not cover the other folders of this host. For that, add it with --all-folders --replace.",
+        );
+    }
+    if !started {
+        say("Hooks run only while `pickbox hook serve` is running. Start it unless it is.");
+    }
+    Ok(Exit::Ok)
+}
+
+/// Adds a hook as `--replace` does.
+pub(crate) fn install(
+    registry: &HookRegistry,
+    name: &str,
+    definition: &HookDefinition,
+) -> Result<(), CliError> {
+    let (files, formers) = find_place(registry, name, definition)?;
+    store(&files, definition, &formers)
+}
+
+/// Writes a definition in the place of the former ones, and tells the daemons.
+fn store(
+    files: &HookFiles,
+    definition: &HookDefinition,
+    formers: &[HookFiles],
+) -> Result<(), CliError> {
+    let (hooks, was_valid) = (checked_hooks(files, definition)?, files.read().is_ok());
+    formers.iter().try_for_each(remove_files)?;
+    let keeps_link = hooks.iter().any(|(_, hook)| hook.job.copy_to == files.link());
+    let left = if keeps_link { Vec::new() } else { HookCopy::of([files]) };
+    files.write(definition)?;
+    mention_frozen(&left);
+    for (files, hook) in &hooks {
+        if was_valid {
+            await_replaced(files, &hook.job.fingerprint());
+        }
+        announce(files, hook);
+    }
+    Ok(())
+}
+
+fn for_one_folder(
+    on: Option<&str>,
+    shared: &SharedFlags,
+    mut job: HookJob,
+) -> Result<WantedHook, CliError> {
+    let session = Session::open(shared, on.as_slice())?;
     let folder = folder_of(&session)?;
     if job.is_one_at_a_time && session.status().is_ok_and(|it| it.role == Role::Mirror) {
         return Err(CliError::Usage(
@@ -53,55 +144,54 @@ pub(super) fn add(
                 .to_owned(),
         ));
     }
-    if let Some(word) = &arguments.on {
-        let path = session.path(word, Access::Name)?;
-        // With a slash at its end, the path means what its links lead to.
-        let target = session
-            .path(&format!("{word}/"), Access::Read(Freshness::Local))
-            .unwrap_or_else(|_| path.clone());
-        if session.client()?.kind_at(&target, Freshness::Local)?.1.is_none() {
-            say(format_args!("pickbox: warning: {} does not exist yet", session.name(&path)));
-        }
-        job.path = Some(path);
+    job.path = on.map(|word| followed_path(&session, word, Access::Name)).transpose()?;
+    let occasion = match &job.path {
+        Some(path) => format!("after each change of {}", session.name(path)),
+        None => format!("when there is news about {}", session.folder_name()),
+    };
+    let addr = address(&session, &folder)?;
+    let define = |job: &HookJob| HookDefinition::new(Some(folder.clone()), addr.clone(), job);
+    let definition = define(&job)?;
+    let resolved = on.and_then(|word| session.path(word, Access::Name).ok());
+    let outdated = resolved.and_then(|path| define(&HookJob { path: Some(path), ..job }).ok());
+    Ok(WantedHook { definition, outdated, occasion })
+}
+
+fn for_all_folders(shared: &SharedFlags, job: &HookJob) -> Result<WantedHook, CliError> {
+    if job.path.is_some() || shared.chooses_node() {
+        return Err(CliError::Usage(
+            "--all-folders needs --on-status, and cannot be combined with --on, --folder or --addr.".to_owned(),
+        ));
     }
-    let definition = HookDefinition::new(folder.clone(), address(&session, &folder)?, &job)?;
-    let (files, former) = find_place(&registry, name, &definition)?;
-    let hook = files.hook(&definition)?;
-    job.copy_to.as_deref().map_or(Ok(()), LiveLink::check_place)?;
-    let changed = former.as_ref() != Some(&definition);
-    if changed && files.exists() && !arguments.replace {
-        return Err(CliError::Cluster(format!(
-            "This host already has a different hook {name} ({}). Pass --replace to replace it, or choose another name.",
-            shell_path(&files.definition)
-        )));
+    let folders: Vec<_> = covered_folders().iter().map(shell_path).collect();
+    if folders.is_empty() {
+        return Err(no_folder());
     }
-    if changed {
-        files.write(&definition)?;
-        if former.is_some() {
-            await_replaced(&files, &job.fingerprint());
-        }
-        // From now on `pickbox wait --hooks` waits for it. A runner that has taken it up reports by itself.
-        if files.state.load().fingerprint != job.fingerprint()
-            && let Err(error) = hook_reports::send(&hook.target, &first_status(&hook))
-        {
-            say(format_args!(
-                "pickbox: warning: `pickbox status` will not show this hook: {error}"
-            ));
-        }
+    let occasion =
+        format!("when there is news about {} or a folder that is set up later", folders.join(", "));
+    Ok(WantedHook { definition: HookDefinition::new(None, None, job)?, outdated: None, occasion })
+}
+
+/// The hook for each of its folders, if it is safe to run.
+fn checked_hooks(
+    files: &HookFiles,
+    definition: &HookDefinition,
+) -> Result<Vec<(HookFiles, Hook)>, CliError> {
+    let hooks = files.hooks(definition)?;
+    hooks
+        .iter()
+        .filter_map(|(_, hook)| hook.job.copy_to.as_deref())
+        .try_for_each(LiveLink::check_place)?;
+    Ok(hooks)
+}
+
+/// From now on `pickbox wait --hooks` waits for the hook. A runner that has taken it up reports by itself.
+fn announce(files: &HookFiles, hook: &Hook) {
+    if files.state.load().fingerprint != hook.job.fingerprint()
+        && let Err(error) = hook_reports::send(&hook.target, &first_status(hook))
+    {
+        say(format_args!("pickbox: warning: `pickbox status` will not show this hook: {error}"));
     }
-    let started = registry.is_system && start_hook_runner()?;
-    if shared.json {
-        show_json(&AddedHook { name, file: &files.definition, changed, started })?;
-        return Ok(Exit::Ok);
-    }
-    let what = if changed { "was added" } else { "exists already" };
-    let subject = session.name(job.path.as_ref().unwrap_or(&RelPath::root()));
-    let when = if job.path.is_some() { "after each change of" } else { "when there is news about" };
-    show_text(&format!("The hook {name} {what} on this host. It runs {when} {subject}.\n"))?;
-    if !started {
-        say("Hooks run only while `pickbox hook serve` is running. Start it unless it is.");
-    }
-    Ok(Exit::Ok)
 }
 
 /// The job that the command line describes, with the whole folder in the place of its path.
@@ -128,7 +218,7 @@ fn job_of(arguments: &AddHook, command: &[OsString]) -> Result<HookJob, CliError
 }
 
 /// The absolute path of a program, since the runner has another working directory and another `PATH`.
-fn find_program(program: &Path) -> Result<PathBuf, CliError> {
+pub(crate) fn find_program(program: &Path) -> Result<PathBuf, CliError> {
     let candidates: Vec<PathBuf> = if program.as_os_str().as_encoded_bytes().contains(&b'/') {
         vec![program.to_owned()]
     } else {
@@ -171,13 +261,14 @@ fn address(session: &Session, folder: &Path) -> Result<Option<String>, CliError>
     Ok(Some(address.to_string()))
 }
 
-/// The files for a hook, and its former definition. Refuses a hook that would get in the way of another.
+/// The files for a hook, and those of the hooks for single folders that a hook for all would replace. Refuses a hook that
+/// would get in the way of another.
 fn find_place(
     registry: &HookRegistry,
     name: &str,
     definition: &HookDefinition,
-) -> Result<(HookFiles, Option<HookDefinition>), CliError> {
-    let is_here = |other: &HookDefinition| physical(&other.folder) == definition.folder;
+) -> Result<(HookFiles, Vec<HookFiles>), CliError> {
+    let is_here = |other: &HookDefinition| other.shares_folder(definition);
     let link_of = |definition: &HookDefinition| definition.job().ok()?.copy_to;
     let (same, others): (Vec<_>, Vec<_>) = registry
         .definitions()?
@@ -193,11 +284,22 @@ fn find_place(
         );
         return Err(CliError::Cluster(text));
     }
-    if others.iter().filter(|(_, other)| is_here(other)).count() >= HOOKS_MAX {
+    let is_full = |top: &PathBuf| {
+        others.iter().filter(|(_, it)| it.top().is_none_or(|it| it == *top)).count() >= HOOKS_MAX
+    };
+    if definition.top().map_or_else(covered_folders, |top| vec![top]).iter().any(is_full) {
         let text =
             format!("A folder can have at most {HOOKS_MAX} hooks on a host. Remove one first.");
         return Err(CliError::Cluster(text));
     }
-    let former = same.into_iter().next().map(|(files, former)| (files, Some(former)));
-    Ok(former.unwrap_or_else(|| (registry.files_for(&definition.folder, name), None)))
+    let (alike, unlike): (Vec<_>, Vec<_>) =
+        same.into_iter().partition(|(_, it)| it.all_folders == definition.all_folders);
+    if !definition.all_folders && !unlike.is_empty() {
+        return Err(CliError::Cluster(format!(
+            "The hook {name} covers all folders of this host. Choose another name, or remove that hook first."
+        )));
+    }
+    let new = || registry.files_for(definition.folder.as_deref(), name);
+    let files = alike.into_iter().next().map_or_else(new, |(files, _)| files);
+    Ok((files, unlike.into_iter().map(|(files, _)| files).collect()))
 }

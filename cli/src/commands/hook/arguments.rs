@@ -21,6 +21,7 @@ pub(crate) struct HookArguments {
 pub(super) enum HookAction {
     Add(AddHook),
     List(ListHooks),
+    Copies(ListCopies),
     Remove(RemoveHook),
     Run(RunHook),
     Log(LogHook),
@@ -45,6 +46,10 @@ pub(super) struct AddHook {
     /// run when the verdict of `pickbox status` changes, or a conflict or hold appears; standard input describes it
     #[argh(switch)]
     pub(super) on_status: bool,
+
+    /// with --on-status: run for each folder and mirror of this host, also for those that are set up later
+    #[argh(switch)]
+    pub(super) all_folders: bool,
 
     /// a shell command that must succeed first; {} stands for the new copy, or else for the path
     #[argh(option, arg_name = "command")]
@@ -84,6 +89,11 @@ pub(super) struct AddHook {
 #[argh(subcommand, name = "list")]
 pub(super) struct ListHooks {}
 
+/// List the --copy-to links of this host, with the processes, mounts, symlinks and settings that read or name them.
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "copies")]
+pub(super) struct ListCopies {}
+
 /// Stop a hook on this host and remove it. Its --copy-to link and the copy stay, since a service may use them.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "remove")]
@@ -91,6 +101,10 @@ pub(super) struct RemoveHook {
     /// the name of the hook
     #[argh(positional, from_str_fn(name))]
     pub(super) name: String,
+
+    /// instead, stop expecting the hook on this node, where it is missing; works from any host
+    #[argh(option, arg_name = "name")]
+    pub(super) node: Option<String>,
 }
 
 /// Run a hook on this host now, once, and print the result.

@@ -11,6 +11,7 @@ use pickbox_hooks::definition::{HookDefinition, path_word};
 use pickbox_hooks::registry::{HookFiles, HookRegistry, target_of};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::installed::installed_nodes;
+use pickbox_host::installed::undone::undone_folders;
 use pickbox_host::text::output::{say, show_json, show_text, table};
 use pickbox_host::text::time_text;
 use pickbox_raft::terminal::{shell_path, shell_word};
@@ -31,6 +32,8 @@ struct ListedHook {
     node_id: String,
     /// If not, this is the last report.
     is_reached: bool,
+    /// Whether the host lacks it, and only the cluster remembers it.
+    is_missing: bool,
     #[serde(flatten)]
     status: HookStatus,
 }
@@ -47,14 +50,26 @@ pub(super) fn list(shared: &SharedFlags) -> Result<Exit, CliError> {
         );
     }
     if folders.is_empty() {
+        session.name_default(shared);
         let folder = session.folder().filter(|_| session.is_local());
         folders.push((folder.as_deref().map(physical), session.target().clone()));
     }
     let (mut all, mut failure) = (Vec::new(), None);
     for (folder, target) in folders {
         let definitions = folder.as_ref().and_then(|it| local.remove(it)).unwrap_or_default();
-        let hooks = reported(&target).map_err(|error| failure = Some(error)).unwrap_or_default();
+        let hooks = if let Some(top) = folder.as_ref().filter(|it| undone_folders().contains(it)) {
+            say(format_args!(
+                "The hooks of {} do not run, because its setup was undone.",
+                shell_path(top)
+            ));
+            Vec::new()
+        } else {
+            reported(&target).map_err(|error| failure = Some(error)).unwrap_or_default()
+        };
         all.push(FolderHooks { folder, hooks, definitions });
+    }
+    if session.is_default(shared) {
+        add_folders_with_missing_hooks(&mut all);
     }
     all.retain(|it| !it.hooks.is_empty() || !it.definitions.is_empty());
     if shared.json {
@@ -67,6 +82,19 @@ pub(super) fn list(shared: &SharedFlags) -> Result<Exit, CliError> {
     failure.map_or(Ok(Exit::Ok), Err)
 }
 
+/// A replaced host has no definition that would lead to these folders.
+fn add_folders_with_missing_hooks(all: &mut Vec<FolderHooks>) {
+    for node in installed_nodes() {
+        let folder = Some(physical(&node.folder));
+        if all.iter().all(|it| it.folder != folder)
+            && let Ok(hooks) = reported(&node.admin.into())
+            && hooks.iter().any(|hook| hook.is_missing)
+        {
+            all.push(FolderHooks { folder, hooks, definitions: BTreeMap::new() });
+        }
+    }
+}
+
 /// The definitions by folder and name. It warns of those that the runner refuses.
 fn local_definitions() -> Result<BTreeMap<PathBuf, BTreeMap<String, HookDefinition>>, CliError> {
     let files = HookRegistry::open().map_or(Ok(Vec::new()), |registry| registry.all())?;
@@ -74,7 +102,9 @@ fn local_definitions() -> Result<BTreeMap<PathBuf, BTreeMap<String, HookDefiniti
     let mut add = |files: &HookFiles| {
         let definition = files.read()?;
         let checked = files.hook(&definition);
-        all.entry(physical(&definition.folder)).or_default().insert(files.name.clone(), definition);
+        if let Some(top) = definition.top() {
+            all.entry(top).or_default().insert(files.name.clone(), definition);
+        }
         checked
     };
     for files in &files {
@@ -88,9 +118,12 @@ fn local_definitions() -> Result<BTreeMap<PathBuf, BTreeMap<String, HookDefiniti
 fn reported(target: &Target) -> Result<Vec<ListedHook>, CliError> {
     let mut all = Vec::new();
     for node in fetch_status(target)?.nodes {
-        let (node_id, is_reached) = (node.node_id, node.reached == Reached::Yes);
-        let hooks = node.vitals.into_iter().flat_map(|vitals| vitals.hooks);
-        all.extend(hooks.map(|status| ListedHook { node_id: node_id.clone(), is_reached, status }));
+        all.extend(node.hooks().iter().map(|status| ListedHook {
+            node_id: node.node_id.clone(),
+            is_reached: node.reached == Reached::Yes,
+            is_missing: node.lacks(status),
+            status: status.clone(),
+        }));
     }
     all.sort_by(|one, other| one.status.name.cmp(&other.status.name));
     Ok(all)
@@ -112,25 +145,32 @@ fn describe(folder: &FolderHooks) -> String {
         );
     }
     for (name, definition) in &folder.definitions {
-        let Ok(job) = definition.job() else { continue };
-        let mut words =
-            vec![job.path.map_or("--on-status".to_owned(), |it| {
-                format!("--on {}", shell_word(path_word(&it)))
-            })];
-        words.extend(job.copy_to.map(|link| format!("--copy-to {}", shell_path(link))));
-        words.extend(job.check.map(|check| format!("--check {}", shell_word(check))));
-        words.extend(job.is_one_at_a_time.then(|| "--one-at-a-time".to_owned()));
-        words.push("--".to_owned());
-        words.extend(job.command.iter().map(|word| shell_word(word.as_encoded_bytes())));
-        lines.push(format!("{name} on this host: {}", words.join(" ")));
+        lines.push(format!("{name} on this host: {}", flags_of(definition)));
     }
     lines.join("\n") + "\n"
+}
+
+/// What a valid hook does, as the flags of `pickbox hook add`.
+pub(crate) fn flags_of(definition: &HookDefinition) -> String {
+    let Ok(job) = definition.job() else { return String::new() };
+    let mut words = vec![
+        job.path
+            .map_or("--on-status".to_owned(), |it| format!("--on {}", shell_word(path_word(&it)))),
+    ];
+    words.extend(definition.all_folders.then(|| "--all-folders".to_owned()));
+    words.extend(job.copy_to.map(|link| format!("--copy-to {}", shell_path(link))));
+    words.extend(job.check.map(|check| format!("--check {}", shell_word(check))));
+    words.extend(job.is_one_at_a_time.then(|| "--one-at-a-time".to_owned()));
+    words.push("--".to_owned());
+    words.extend(job.command.iter().map(|word| shell_word(word.as_encoded_bytes())));
+    words.join(" ")
 }
 
 fn row(hook: &ListedHook) -> Vec<String> {
     let status = &hook.status;
     let state = match status.state {
         _ if !hook.is_reached => "unknown",
+        _ if hook.is_missing => "missing",
         HookState::Stopped => "stopped",
         _ if status.is_looping => "looping",
         HookState::Running => "running",

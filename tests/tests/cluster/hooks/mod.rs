@@ -1,7 +1,11 @@
 //! `pickbox run` and `pickbox hook`, with real daemons and runners.
 
+mod all_folders;
 mod copies;
 mod hook_reports;
+mod leaving;
+pub(crate) mod remembered;
+mod through_links;
 
 use std::collections::BTreeSet;
 use std::fs;
