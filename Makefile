@@ -255,6 +255,14 @@ test-wordpress: $(if $(PACKAGE),,build) ## follow docs/wordpress.md on four Debi
 test-service: $(if $(PACKAGE),,build) ## follow docs/failover.md with MediaWiki on Debian containers, as a unit and as a container; needs root
 	tests/system/service "$(DEB)" $(dir $(BIN))service
 
+.PHONY: test-leaving
+test-leaving: $(if $(PACKAGE),,build) ## retire all hosts of a cluster on Debian containers, and remove the package; needs root
+	tests/system/leaving "$(DEB)" $(dir $(BIN))leaving
+
+.PHONY: test-replace
+test-replace: $(if $(PACKAGE),,build) ## add, replace and restore Debian containers with nginx, an alert and a service from a saved setup; needs root
+	tests/system/replace "$(DEB)" $(dir $(BIN))replace
+
 .PHONY: test-service-add
 test-service-add: $(if $(PACKAGE),,build) ## add and remove services on Debian containers, with interruptions, and then remove the package; needs root
 	tests/system/service-add "$(DEB)" $(dir $(BIN))service-add

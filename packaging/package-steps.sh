@@ -32,6 +32,19 @@ stop_services() {
   # The runner comes before the nodes: its hooks would report the end of the nodes as a failure.
   "$1" stop pickbox-hooks.service >/dev/null || true
   "$1" stop pickboxd.service 'pickboxd@*.service' 'pickbox-mirror@*.service' >/dev/null || true
+  name_dependents >&2
+}
+
+# Neither of these shows an error later: a service keeps reading its copy, and a job just does not run.
+name_dependents() {
+  if copies=$(timeout 60 pickbox hook copies 2>/dev/null) && [ -n "$copies" ]; then
+    echo "pickbox: the copies of these hooks stay, but get no more changes:"
+    cat <<END
+$copies
+END
+  fi
+  grep -rlsE '^([^#]*[[:space:]/;&|(])?pickbox[[:space:]]' /etc/cron* /var/spool/cron /etc/letsencrypt/renewal-hooks |
+    sed 's/.*/pickbox: & runs pickbox, and will fail without it./'
 }
 
 # For the services that could not be withdrawn. Their mounts stay, and work without Pickbox.

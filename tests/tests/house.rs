@@ -89,6 +89,7 @@ mod tests {
                 "pickbox-admin",
                 "pickbox-client",
                 "pickbox-daemon",
+                "pickbox-hooks",
                 "pickbox-host",
                 "pickbox-mirror",
                 "pickbox-raft",

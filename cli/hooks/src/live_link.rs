@@ -239,10 +239,15 @@ pub(super) fn tree_of(link: &Path, target: &Path) -> Option<TreeName> {
 }
 
 /// The directory of the copies for a link.
-fn trees_of(link: &Path) -> PathBuf {
+pub(super) fn trees_of(link: &Path) -> PathBuf {
     let mut name = OsString::from(".");
     name.extend([link.file_name().unwrap_or_default(), OsStr::new(".trees")]);
     link.with_file_name(name)
+}
+
+/// Whether this is the name of such a directory.
+pub(super) fn is_trees_name(name: &OsStr) -> bool {
+    name.as_encoded_bytes().strip_prefix(b".").is_some_and(|rest| rest.ends_with(b".trees"))
 }
 
 /// A path that leads to an open directory, whatever has happened to its name.

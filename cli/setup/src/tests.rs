@@ -143,6 +143,7 @@ fn a_node_is_stopped_and_keeps_its_files() {
     let (node, is_changed) = undo::undo(&host, None, folder, false, |_| Ok(())).unwrap();
     assert!(is_changed && undo::text(&node, true).contains("Files: /srv/b."));
     assert_eq!(calls.all.borrow().last().unwrap(), "systemctl disable --now pickboxd@b.service");
+    assert!(host.remove(Path::new("/etc/pickbox/pickboxd@b.service.undone")));
     assert_eq!(listing(root.path()), before);
 }
 
@@ -266,6 +267,12 @@ fn groups_are_named_in_the_settings_of_a_new_node_and_of_an_existing_one() {
         super::groups::choose_node(&host, &arguments, &mut request);
         let mut plan = plan::plan(&request, &HostState::look(&host, &request)?)?;
         super::groups::add_steps(&host, &arguments, &request.instance, &mut plan)?;
+        super::missing_accounts::add_steps(
+            &host,
+            &arguments.missing_account,
+            &request.instance,
+            &mut plan,
+        )?;
         carry_out(&host, &plan.steps).map(|_| plan)
     };
     set_up("/srv/www --name www --bootstrap --node-id a --reader-group www-read").unwrap();
@@ -277,6 +284,10 @@ fn groups_are_named_in_the_settings_of_a_new_node_and_of_an_existing_one() {
     let text = host.text("/etc/pickbox/www.toml");
     assert!(text.contains("\nadmin-group = \"www\"\nreader-group = \"www-read\"\n"), "{text}");
     assert!(super::settings::is_own(&text), "{text}");
+    for accounts in ["a", "b --missing-account a"] {
+        set_up(&format!("/srv/www --missing-account {accounts}")).unwrap();
+    }
+    assert!(host.text("/etc/pickbox/www.toml").contains(r#"missing-account = ["a", "b"]"#));
     let told = super::rights_sentences(&plan.node.admin).join("\n");
     assert!(
         told.contains("usermod -aG www-read USER") && told.contains("remove members"),

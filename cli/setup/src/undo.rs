@@ -1,10 +1,14 @@
 //! `pickbox setup --undo`: stops the node for good. All files remain.
 
-use std::fmt::Write;
+use std::fs;
 use std::path::Path;
 
 use pickbox_host::exit::CliError;
 use pickbox_host::installed::instance::Instance;
+use pickbox_host::installed::mirrors::InstalledMirror;
+use pickbox_host::installed::{nodes, undone};
+use pickbox_host::settings::options::DaemonOptions;
+use pickbox_host::text::output::say;
 use pickbox_raft::terminal::shell_path;
 
 use crate::host::Host;
@@ -25,24 +29,60 @@ pub struct UndoneNode<'a> {
 /// Settles what depends on a node, and returns the steps. After an error the node keeps running.
 pub type BeforeUndo = fn(&UndoneNode<'_>) -> Result<Vec<String>, CliError>;
 
-/// Stops the selected node, after `prepare` has got its folder. Returns it, and whether it ran or would have started at boot.
+/// Stops the selected node, after `prepare` has got its settings. Returns it, and whether it ran or would have started at boot.
 pub(super) fn undo(
     host: &Host<'_>,
     name: Option<&str>,
     folder: Option<&Path>,
     is_dry: bool,
-    prepare: impl FnOnce(&Path) -> Result<(), CliError>,
+    prepare: impl FnOnce(&DaemonOptions) -> Result<(), CliError>,
 ) -> Result<(ExistingNode, bool), CliError> {
     host_state::check(host)?;
     let node = select_node(host_state::nodes(host)?, name, folder)?;
-    prepare(&node.options.data_dir)?;
+    prepare(&node.options)?;
     let unit = host_state::unit(host, &node.instance)?;
     let Unit { is_enabled, is_active, has_failed, .. } = unit;
     let is_changed = is_enabled || is_active || has_failed;
+    if !is_dry {
+        mark(host, &node.instance.unit());
+    }
     if is_changed && !is_dry {
         host.run("systemctl", &["disable", "--now", &node.instance.unit()])?;
     }
     Ok((node, is_changed))
+}
+
+/// Notes that a unit stops on purpose. This comes first, so that no alert takes its end for a failure.
+pub(super) fn mark(host: &Host<'_>, unit: &str) {
+    let path = host.at(&undone::mark(unit));
+    let directory = path.parent().unwrap_or(&path);
+    // A full disk must not keep the admin from stopping a node.
+    if let Err(error) = fs::create_dir_all(directory).and_then(|()| fs::write(&path, "")) {
+        say(format_args!(
+            "Warning: cannot write {}: {error}. Alerts will report that {unit} is stopped until you repeat this command.",
+            shell_path(&path)
+        ));
+    }
+}
+
+/// The mirror with this directory or name; without either the only one of a host that has no node.
+pub(super) fn select_mirror(
+    host: &Host<'_>,
+    name: Option<&str>,
+    folder: Option<&Path>,
+) -> Option<InstalledMirror> {
+    if let Some(folder) = folder {
+        return InstalledMirror::of_folder(host, folder);
+    }
+    let is_meant = |own: Option<&str>| name.is_none() || name == own;
+    if nodes::has_unreadable(host)
+        || nodes::find(host).iter().any(|it| is_meant(it.name.as_deref()))
+    {
+        return None;
+    }
+    let mut mirrors = InstalledMirror::all(host);
+    mirrors.retain(|it| is_meant(Some(&it.name)));
+    if mirrors.len() == 1 { mirrors.pop() } else { None }
 }
 
 /// The node with this name or folder; without either the only node.
@@ -82,21 +122,10 @@ fn description(node: &ExistingNode) -> String {
 pub(super) fn text(node: &ExistingNode, is_changed: bool) -> String {
     let ExistingNode { instance, options, .. } = node;
     let (folder, state) = (options.data_dir.display(), options.state_dir.display());
-    let mut text = if is_changed {
-        format!("{instance} is stopped and will not start at boot.\n")
-    } else {
-        format!("Nothing to do: {instance} is stopped and will not start at boot.\n")
-    };
-    // Writing to a String cannot fail.
-    let _ = write!(
-        text,
-        "Nothing was deleted. Files: {folder}. State: {state}. Settings: {}.\n\
-         To start it again: pickbox setup {}{}\n\
-         To remove it from the cluster, run this in the folder on another host: pickbox member remove {}\n",
+    let nothing = if is_changed { "" } else { "Nothing to do: " };
+    format!(
+        "{nothing}{instance} is stopped and will not start at boot.\n\
+         Nothing was deleted. Files: {folder}. State: {state}. Settings: {}.\n",
         instance.settings().display(),
-        shell_path(&options.data_dir),
-        instance.flag(),
-        options.node_id
-    );
-    text
+    )
 }

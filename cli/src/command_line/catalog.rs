@@ -28,6 +28,7 @@ pub(super) const GROUPS: [(&str, &[&str]); 8] = [
         "Set up and maintain hosts",
         &[
             "setup",
+            "host",
             "mirror",
             "doctor",
             "rule",
@@ -47,8 +48,18 @@ pub(super) const GROUPS: [(&str, &[&str]); 8] = [
 ];
 
 /// The commands that do not work on a running node's folder, and so lack the shared flags.
-const WITHOUT_NODE: [&str; 9] =
-    ["setup", "mirror", "doctor", "recover", "cluster", "script", "node", "completions", "manual"];
+const WITHOUT_NODE: [&str; 10] = [
+    "setup",
+    "host",
+    "mirror",
+    "doctor",
+    "recover",
+    "cluster",
+    "script",
+    "node",
+    "completions",
+    "manual",
+];
 
 /// An example for each command. It contains the command's words.
 const EXAMPLES: &[&str] = &[
@@ -102,6 +113,7 @@ const EXAMPLES: &[&str] = &[
     "pickbox run site -- systemctl reload php-fpm",
     "pickbox hook add nginx --on nginx --copy-to /etc/nginx/live --check 'nginx -t -c {}/nginx.conf' -- systemctl reload nginx",
     "pickbox hook list",
+    "pickbox hook copies",
     "pickbox hook remove nginx",
     "pickbox hook run nginx",
     "pickbox hook log nginx",
@@ -109,6 +121,8 @@ const EXAMPLES: &[&str] = &[
     "pickbox setup /srv/www",
     "pickbox mirror /var/www/shop --token-file token",
     "pickbox doctor",
+    "pickbox host save -o host.toml --archive files.tar",
+    "pickbox host apply host.toml --token-file tokens",
     "pickbox rule set /sites-enabled conflicts=hidden",
     "pickbox rule list",
     "pickbox rule unset /sites-enabled conflicts",

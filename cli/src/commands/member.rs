@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_admin::StatusReport;
 use pickbox_admin::client::Target;
 use pickbox_admin::status::{MemberReport, MemberRole, Role};
+use pickbox_admin::{Code, StatusReport};
 use pickbox_client::ask::{self, Output};
 use pickbox_client::{Session, SharedFlags, StatusPoll};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{say, show, show_json, table};
 use pickbox_raft::clock;
+use pickbox_raft::terminal::shell_path;
 use serde::Serialize;
 
 use crate::commands::service::{Departure, before_departure};
@@ -72,7 +73,7 @@ struct Add {
 }
 
 /// Remove a node from the cluster. The files in that node's folder stay. A service that runs there moves to a standby
-/// first.
+/// first. The last node is retired with `pickbox setup --undo` alone.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "remove")]
 struct Remove {
@@ -172,6 +173,7 @@ pub(crate) fn run(arguments: &MemberArguments, shared: &SharedFlags) -> Result<E
             change(command, &[name, address], (*wait && !*learner).then_some(name))
         }
         MemberAction::Remove(Remove { name }) => {
+            refuse_last(&session, name)?;
             before_departure(&target, one_word(name)?, Departure::Removed)?;
             change("REMOVE", &[name], None)
         }
@@ -196,6 +198,20 @@ pub(crate) fn run(arguments: &MemberArguments, shared: &SharedFlags) -> Result<E
         say(format_args!("This changed the cluster that replicates {folder}."));
     }
     Ok(exit)
+}
+
+/// The log cannot record that no member is left, so the last one is retired by stopping it.
+fn refuse_last(session: &Session, name: &str) -> Result<(), CliError> {
+    let status = session.status()?;
+    if status.node_id != name || !status.members.iter().map(|it| &it.node_id).eq([name]) {
+        return Ok(());
+    }
+    let folder = session.folder().map_or("FOLDER".to_owned(), shell_path);
+    let text = format!(
+        "{name} is the last member, which needs no removal, so nothing was changed. To retire it, run `pickbox setup \
+         {folder} --undo` on {name}, or stop its daemon if you started that yourself. Its files stay"
+    );
+    Err(CliError::Refused { code: Code::LastVoter, text })
 }
 
 fn list(target: Target, output: Output) -> Result<Exit, CliError> {

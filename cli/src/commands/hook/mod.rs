@@ -2,6 +2,8 @@
 
 mod add;
 pub(crate) mod arguments;
+mod copies;
+mod forget;
 mod list;
 mod manage;
 
@@ -11,7 +13,10 @@ use pickbox_client::SharedFlags;
 use pickbox_hooks::serve;
 use pickbox_host::exit::{CliError, Exit};
 
+pub(crate) use self::add::{find_program, install};
 use self::arguments::{HookAction, HookArguments};
+pub(crate) use self::list::flags_of;
+pub(crate) use self::manage::{RunBy, run_until};
 
 /// Runs a subcommand of `pickbox hook`. `command` has the words after `--`.
 pub(crate) fn hook(
@@ -22,7 +27,11 @@ pub(crate) fn hook(
     match &arguments.action {
         HookAction::Add(it) => add::add(it, shared, command),
         HookAction::List(_) => list::list(shared),
-        HookAction::Remove(it) => manage::remove(&it.name, shared),
+        HookAction::Copies(_) => copies::copies(shared),
+        HookAction::Remove(it) => match &it.node {
+            Some(node) => forget::forget(&it.name, node, shared),
+            None => manage::remove(&it.name, shared),
+        },
         HookAction::Run(it) => manage::run_now(&it.name, shared),
         HookAction::Log(it) => manage::log(it, shared),
         HookAction::Serve(_) => serve::serve(),
