@@ -55,6 +55,8 @@ fn a_conflict_is_mailed_and_posted_and_any_text_arrives_intact() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
     host.replace("https://chat.example.org", &format!("http://{}", listener.local_addr().unwrap()));
+    // These daemons have no settings in /etc/pickbox.
+    host.replace("--all-folders", &format!("--folder {}", cluster.folder(0).display()));
     let _runner = host.start_runner();
     host.follow("alerts", "Mail");
     host.follow("alerts", "Web hook");
@@ -70,6 +72,7 @@ fn a_conflict_is_mailed_and_posted_and_any_text_arrives_intact() {
     cluster.make_conflicts(&["plan"], |node, path| cluster.write(node, path, node.to_string()));
     let post = await_post(&|post| post["events"].as_array().unwrap().contains(&"conflict".into()));
     assert_eq!(post["node"], "node1");
+    assert_eq!(post["folder"].as_str(), cluster.folder(0).to_str());
     assert!(post["text"].as_str().unwrap().contains("pickbox conflicts"), "{post}");
     cluster.await_that("the conflict is mailed", |_| {
         mails(&host)
@@ -85,4 +88,10 @@ fn a_conflict_is_mailed_and_posted_and_any_text_arrives_intact() {
         scope.spawn(|| host.run("post-status /etc/pickbox-webhook.conf < /var/tmp/text"));
         await_post(&|post| post["text"] == text);
     });
+
+    drop(listener);
+    host.follow("alerts", "Removing the mail");
+    host.follow("alerts", "Removing the web hook");
+    host.assert_no_recipe();
+    assert!(!host.path("etc/pickbox-webhook.conf").exists());
 }

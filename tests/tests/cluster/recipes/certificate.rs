@@ -35,8 +35,8 @@ fn a_renewed_certificate_goes_live_only_with_its_key() {
         services.push((host.start_runner(), host.start_nginx(&cluster)));
         host.follow("certificate", "On each host");
     }
-    let await_serial = |number: u32| {
-        for port in ports {
+    let await_serial = |numbers: [u32; 2]| {
+        for (port, number) in ports.into_iter().zip(numbers) {
             let ask =
                 format!("openssl s_client -connect 127.0.0.1:{port} | openssl x509 -noout -serial");
             let is_served = |printed: String| printed.contains(&format!("serial=0{number}\n"));
@@ -45,7 +45,7 @@ fn a_renewed_certificate_goes_live_only_with_its_key() {
             });
         }
     };
-    await_serial(1);
+    await_serial([1, 1]);
 
     // Half of a renewal.
     let live_chain =
@@ -64,7 +64,15 @@ fn a_renewed_certificate_goes_live_only_with_its_key() {
     hosts[0].run(&format!(
         "RENEWED_LINEAGE={LINEAGE} /etc/letsencrypt/renewal-hooks/deploy/publish-certificate"
     ));
-    await_serial(2);
+    await_serial([2, 2]);
     let key = hosts[1].path("etc/ssl/live/www.example.org/privkey.pem").symlink_metadata().unwrap();
     assert_eq!(key.permissions().mode(), 0o100_600, "a private file, and no symlink");
+
+    hosts[1].follow("certificate", "Removing it");
+    hosts[0].follow("certificate", "Removing it from the host with certbot");
+    hosts.iter().for_each(WebHost::assert_no_recipe);
+    renew(&hosts[0], 3);
+    hosts[0].run("for hook in /etc/letsencrypt/renewal-hooks/deploy/*; do $hook; done");
+    hosts[1].run("examples/nginx/reload-nginx");
+    await_serial([3, 2]);
 }

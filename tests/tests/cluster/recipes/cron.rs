@@ -49,4 +49,8 @@ fn the_job_runs_on_one_host_each_day_also_when_one_is_down() {
     cluster.kill(first);
     let _ = cluster.leader();
     run_on(cluster.running(), "2030-01-02");
+
+    hosts[first].follow("cron", "Removing it");
+    hosts[first].assert_no_recipe();
+    assert!(hosts[first].path("var/backups/shared/2030-01-01.tar").exists());
 }

@@ -189,6 +189,13 @@ impl WebHost {
         self.run(&self.commands_of(recipe, heading));
     }
 
+    /// Checks that no hook, copy or installed script is left.
+    #[track_caller]
+    pub(super) fn assert_no_recipe(&self) {
+        let left = self.try_run("find hooks -name '*.toml'; find usr/local/bin etc/cron.d -type f; find etc/nginx etc/ssl var/www -name '.*.trees'");
+        assert_eq!(left.as_deref(), Ok(""));
+    }
+
     /// Copies a recipe to this host, and returns the commands under a heading of its README.
     pub(super) fn commands_of(&self, recipe: &str, heading: &str) -> String {
         // Other recipes use scripts of the one for nginx.

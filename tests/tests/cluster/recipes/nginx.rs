@@ -146,3 +146,41 @@ fn an_edit_is_served_and_a_typo_or_a_failed_reload_is_reported() {
     let error = hosts[0].try_run("reload-nginx").unwrap_err();
     assert!(error.contains("unknown directive"), "{error}");
 }
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn after_the_removal_nginx_has_the_last_edit_and_reads_its_usual_files() {
+    let cluster = Cluster::start(1);
+    let hosts = WebHost::all(&cluster);
+    let (host, _services) = (&hosts[0], install(&cluster, &hosts));
+    let _restarted = StoppedOnDrop(host);
+    cluster.write(0, "nginx/snippets/page.conf", "return 200 shared;");
+    cluster.write(
+        0,
+        "nginx/sites/default.conf",
+        host.for_nginx("server { listen 80; include snippets/page.conf; }"),
+    );
+    host.follow("nginx", "After an edit");
+
+    // This passes the check, and fails only at the start.
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    host.write("etc/nginx/conf.d/extra.conf", "include extra/*;");
+    host.write(
+        "etc/nginx/extra/taken",
+        &format!("server {{ listen {}; }}", taken.local_addr().unwrap()),
+    );
+    let error = host.try_run(&host.commands_of("nginx", "Removing it")).unwrap_err();
+    assert!(error.contains("(nginx)") && error.contains("Nothing was changed"), "{error}");
+    assert!(host.path(DROP_IN).exists());
+    host.await_page(&cluster, "shared");
+
+    host.run("rm /etc/nginx/extra/taken; examples/nginx/unshare-nginx");
+    host.assert_no_recipe();
+    host.await_page(&cluster, "shared");
+    host.write(
+        "etc/nginx/sites-available/default",
+        &host.for_nginx("server { listen 80; return 200 own; }"),
+    );
+    host.run("examples/nginx/reload-nginx");
+    host.await_page(&cluster, "own");
+}

@@ -39,4 +39,11 @@ fn only_a_whole_release_that_works_is_served() {
     deploy("four", "echo 4;").unwrap();
     await_pages("four4");
     assert_eq!(hosts[1].get("/.checksums").unwrap_err(), "status 404");
+
+    hosts[1].follow("release", "Removing it");
+    hosts[1].assert_no_recipe();
+    deploy("five", "echo 5;").unwrap();
+    hosts[1].await_page(&cluster, "four4");
+    hosts[1].write("var/www/site/new.txt", "by hand");
+    assert_eq!(hosts[1].get("/new.txt").as_deref(), Ok("by hand"));
 }

@@ -4,7 +4,7 @@ use std::fs;
 
 use pickbox_tests::cluster::{Cluster, env_number, free};
 
-use super::host::WebHost;
+use super::host::{WORKERS, WebHost};
 use crate::conflicts::web_server::WebProcess;
 use crate::guarantees::files::noise;
 
@@ -127,4 +127,20 @@ fn no_read_misses_an_upload_when_nginx_asks_the_other_hosts() {
         assert_eq!(upload_and_read(&hosts[..2], 0, b"while a host is down"), [200]);
         assert_eq!(hosts[1].get("/uploads/nowhere").unwrap_err(), "status 404");
     }
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn uploads_need_no_daemon_after_the_recipe_is_removed() {
+    let mut cluster = Cluster::start(1);
+    let hosts = WebHost::all(&cluster);
+    let _services = install(&cluster, &hosts, "The application waits");
+    let (earlier, _) = upload(&hosts[0], b"earlier");
+    hosts[0].follow("uploads", "Removing it");
+    cluster
+        .await_that("the old workers are gone", |_| hosts[0].workers("run/nginx.pid") == WORKERS);
+    cluster.kill(0);
+    let (later, log) = upload(&hosts[0], b"later");
+    assert!(!log.contains("PHP message"), "{log}");
+    assert_eq!([earlier, later].map(|path| hosts[0].get(&path).unwrap()), ["earlier", "later"]);
 }
