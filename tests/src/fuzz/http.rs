@@ -55,6 +55,7 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         "GET /api/folders/query?request=TREE%20a%207%20entries",
         "GET /api/folders/search?path=a&index=7&name=b&after=a/c",
         "GET /api/folders/compare?path=a%5Cxe9&since=1&until=7",
+        "GET /api/folders/held?hold=web1-1&skip=500&name=a",
         &format!("GET /api/folders/diff?old={content}&new={content}"),
         "POST /api/folders/preview?action=restore&cluster=c&path=a@1&index=7&exact=true",
         "POST /api/folders/act?action=undo&cluster=c&since=1&until=7&node=n&plan=0",

@@ -13,6 +13,7 @@ use pickbox_store::past::{Depth, TreeQuery};
 use super::action::ActionOrder;
 use super::contents::SizedContent;
 use super::daemons::Rights;
+use super::held::HeldQuery;
 
 /// A request about one folder.
 #[derive(Debug)]
@@ -31,6 +32,8 @@ pub enum FolderRequest {
     Download(SizedContent),
     /// The paths at or below this one that differ between two indices.
     Compare(RelPath, [u64; 2]),
+    /// A page of the files of a hold.
+    Held(HeldQuery),
     /// An action, or its preview.
     Act(ActionOrder),
 }
@@ -66,6 +69,7 @@ impl FolderRequest {
                 query.path("path")?,
                 [query.required("since")?, query.required("until")?],
             ),
+            ("/held", false) => Self::Held(HeldQuery::parse(query)?),
             ("/preview", true) => Self::Act(ActionOrder::parse(query, None)?),
             ("/act", true) => Self::Act(ActionOrder::parse(query, Some(query.required("plan")?))?),
             _ => {
@@ -86,7 +90,8 @@ impl FolderRequest {
             | Self::Search(..)
             | Self::Diff(_)
             | Self::Download(_)
-            | Self::Compare(..) => Rights::Read,
+            | Self::Compare(..)
+            | Self::Held(_) => Rights::Read,
             Self::Act(_) => Rights::Full,
         }
     }
@@ -134,6 +139,9 @@ mod tests {
             ("query", "request=LOG a%0ADELETE a", false),
             ("query", "request=OPEN a r", false),
             ("compare", "path=../a&since=1&until=2", false),
+            ("held", "hold=web1-1&skip=500&name=a", true),
+            ("held", "hold=--addr", false),
+            ("held", "hold=web1-1&skip=-1", false),
             ("act", "action=pause&cluster=c&plan=0", false),
         ] {
             let (path, query) = (format!("{WORKER_PATH}/{route}"), query.to_owned());

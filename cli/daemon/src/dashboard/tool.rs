@@ -74,7 +74,7 @@ pub(super) fn beginning(mut input: impl Read) -> String {
     String::from_utf8_lossy(&bytes).trim_end().to_owned()
 }
 
-impl<T> ToolResult<serde_json::Result<T>> {
+impl<T, E: std::error::Error> ToolResult<Result<T, E>> {
     /// The parsed output and the messages of a command that has succeeded.
     pub(super) fn parsed(self) -> Result<(T, String), CliError> {
         if !self.is_success {
