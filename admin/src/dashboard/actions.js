@@ -2,7 +2,7 @@
 
 import { reopen } from './address.js';
 import { folder, post } from './api.js';
-import { badge, button, failure, fill, make, note, notice, row } from './dom.js';
+import { badge, button, commandBox, failure, fill, make, note, notice, row, withCommands } from './dom.js';
 import { counted, folderPath, heldWords, number, pathText } from './text.js';
 
 /**
@@ -12,7 +12,7 @@ import { counted, folderPath, heldWords, number, pathText } from './text.js';
  * @property {string} verb The label of the button that confirms it.
  * @property {Fields} fields
  * @property {{name: string, label: string, value: string | boolean}[]} [inputs] Further fields, which the user sets.
- * @property {boolean} [canExclude] Whether the user can untick paths.
+ * @property {string[]} [excluded] If the user can untick paths: those that are unticked at first.
  */
 
 /** The words of `--dry-run` for the page. @type {Record<string, [string, string?]>} */
@@ -78,11 +78,6 @@ const changesNothing = ({ effect: { paths } }) => paths?.back.count === 0 && pat
 /** @param {Preview} preview @param {Exclusions} [exclusions] @returns {Child[]} */
 function previewParts(preview, exclusions) {
   const { paths, hold, note: warning } = preview.effect;
-  const code = make('code', {}, preview.command);
-  const copy = button('Copy', async () => {
-    getSelection()?.selectAllChildren(code);
-    fill(copy, await navigator.clipboard.writeText(preview.command).then(() => 'Copied', () => 'Selected'));
-  });
   const lists = paths && [
     plannedPaths(paths.back, 'will be restored', exclusions),
     plannedPaths(paths.removed, 'will be deleted', exclusions),
@@ -93,9 +88,9 @@ function previewParts(preview, exclusions) {
     changesNothing(preview) && notice('There is nothing to change.'),
     ...(lists?.flat() ?? []),
     hold && notice(`This affects ${heldWords(hold)}`, hold.paths.length > 0 && `, including ${hold.paths.join(', ')}`, '.'),
-    warning && notice(warning),
+    warning && notice(...withCommands(warning)),
     make('h3', {}, 'The same on the command line'),
-    make('div', { class: 'command' }, code, copy),
+    commandBox(preview.command),
   ];
 }
 
@@ -108,7 +103,7 @@ function inputOf({ name, label, value }, onChange) {
 }
 
 /** @param {Action} action */
-export function openAction({ title, text, verb, fields: fixed, inputs = [], canExclude }) {
+export function openAction({ title, text, verb, fields: fixed, inputs = [], excluded }) {
   const { daemon, status } = folder();
   /** @type {Fields} */
   const fields = { ...fixed, ...Object.fromEntries(inputs.map((it) => [it.name, it.value])), daemon, cluster: status.cluster_id };
@@ -124,7 +119,7 @@ export function openAction({ title, text, verb, fields: fixed, inputs = [], canE
   const dialog = make('dialog', { 'aria-labelledby': 'action-title' }, head, question, body, row(close, confirm));
   let [plan, latest] = ['', 0];
   /** @type {Exclusions | undefined} */
-  const exclusions = canExclude ? { paths: new Set(), onChange: () => showPreview() } : undefined;
+  const exclusions = excluded ? { paths: new Set(excluded), onChange: () => showPreview() } : undefined;
   const allFields = () => ({ ...fields, ...Object.fromEntries([...(exclusions?.paths ?? [])].map((path, at) => [`exclude${at}`, pathText(path)])) });
 
   /** @param {Child} [warning] */

@@ -16,6 +16,9 @@ export function folder() {
   return chosen;
 }
 
+/** Its path as a word of a shell command, or a placeholder if the visitor may not see it. */
+export const folderWord = () => folder().shell_path ?? 'FOLDER';
+
 /** The query of an address, without the empty fields. @param {Fields} fields */
 export function encode(fields) {
   const present = Object.entries(fields).filter(([, value]) => value || value === 0);
@@ -38,7 +41,7 @@ async function request(address, method) {
 export const get = async (route, fields = {}) => request(url(route, fields), 'GET');
 /** @param {string} route @param {Fields} fields */
 export const post = async (route, fields) => request(url(route, fields), 'POST');
-/** A request of the admin protocol that only reads. @param {(string | false | null)[]} parts */
+/** A request of the admin protocol that only reads. @param {(string | false | null | undefined)[]} parts */
 export const query = (...parts) => get('query', { request: parts.filter(Boolean).join(' ') });
 
 /** @returns {Promise<Snapshot[]>} The newest first. A cluster whose upgrade is not finished has none. */
@@ -50,11 +53,13 @@ export const entryAt = async (path, index) => (await query(`TREE ${word(path)} $
 
 /**
  * The next page of changes that is not empty, the newest first.
- * @param {string} path @param {{node?: string, after?: ?string}} from @returns {Promise<ChangePage>}
+ * @param {string} path @param {{node?: string, after?: ?string, since?: number, until?: number}} from @returns {Promise<ChangePage>}
  */
-export async function changes(path, { node = '', after = null } = {}) {
-  const page = await query('CHANGES', word(path), node && `node ${word(node)}`, 'newest-first', after && `after ${word(after)}`);
-  return page.changes.length === 0 && page.next ? changes(path, { node, after: page.next }) : page;
+export async function changes(path, from = {}) {
+  const { node, after, since, until } = from;
+  const range = [since !== undefined && `since ${since}`, until !== undefined && `until ${until}`];
+  const page = await query('CHANGES', word(path), node && `node ${word(node)}`, ...range, 'newest-first', after && `after ${word(after)}`);
+  return page.changes.length === 0 && page.next ? changes(path, { ...from, after: page.next }) : page;
 }
 
 /** The folders of this host, each once however many of its nodes run here, and the daemons that do not answer. */

@@ -1,5 +1,7 @@
 // Builds elements. Everything from the cluster is put in as text, never as markup.
 
+import { capitalized } from './text.js';
+
 /** @param {string} id */
 export const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
 
@@ -100,10 +102,27 @@ export const notice = (...children) => make('p', { class: 'notice' }, ...childre
 /** @param {string} text @param {string} [tone] */
 export const badge = (text, tone) => make('span', { class: 'badge', 'data-tone': tone }, text);
 
+/** @param {string[]} parts Every second one is code. */
+const codeBetween = (parts) => parts.map((part, at) => (at % 2 ? make('code', {}, part) : part));
+/** A message of the daemon, with code in place of its backticks. @param {string} text */
+export const withCode = (text) => codeBetween(text.split(/`([^`]+)`/));
+/** The same for a message that may name files, whose backticks must stay. @param {string} text */
+export const withCommands = (text) => codeBetween(text.split(/`((?:pickbox|ssh|systemctl) [^`]+)`/));
+
+/** A command with a button that copies it. @param {string} command */
+export function commandBox(command) {
+  const code = make('code', {}, command);
+  const copy = button('Copy', async () => {
+    getSelection()?.selectAllChildren(code);
+    fill(copy, await navigator.clipboard.writeText(command).then(() => 'Copied', () => 'Selected'));
+  });
+  return make('div', { class: 'command' }, code, copy);
+}
+
 /** @param {unknown} error */
 export function failure(error) {
   const text = error instanceof Error ? error.message : String(error);
-  return make('p', { class: 'notice', 'data-tone': 'bad', role: 'alert' }, text.charAt(0).toUpperCase() + text.slice(1));
+  return make('p', { class: 'notice', 'data-tone': 'bad', role: 'alert' }, ...withCommands(capitalized(text)));
 }
 
 /** An element that gets its children when they have loaded. @param {Promise<Child[]>} children */

@@ -9,6 +9,7 @@ import { decisionsView } from './views/decisions.js';
 import { fileView } from './views/file.js';
 import { filesView } from './views/files.js';
 import { folderCards } from './views/folders.js';
+import { heldView } from './views/held.js';
 import { overviewView } from './views/overview.js';
 import { timelineView } from './views/timeline.js';
 
@@ -24,6 +25,7 @@ const VIEWS = {
   compare: { tab: 'files', open: compareView },
   timeline: { tab: 'timeline', open: timelineView },
   decisions: { tab: 'decisions', open: decisionsView },
+  held: { tab: 'decisions', open: heldView },
 };
 
 /** @type {?Folder} */

@@ -3,6 +3,7 @@
 /** Characters that control a terminal or reorder text, as `is_misleading` in the daemon, without the tab. */
 const MISLEADING = /[\u0001-\u0008\u000a-\u001f\u007f-\u009f\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]/g;
 const FIGURES = new Intl.NumberFormat('en');
+const CLOCK = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });
 const TIMES = new Intl.DateTimeFormat('en-GB', { dateStyle: 'medium', timeStyle: 'medium' });
 
 /** @param {?number} [value] */
@@ -11,6 +12,10 @@ export const number = (value) => (typeof value === 'number' ? FIGURES.format(val
 export const counted = (count, one, many = `${one}s`) => `${number(count)} ${count === 1 ? one : many}`;
 /** A file can have a modification time that no date can hold. @param {?number} ms */
 export const time = (ms) => (ms && Number.isFinite(new Date(ms).getTime()) ? TIMES.format(ms) : '');
+/** A time without its date, if that is the date of the one shown beside it. @param {number} ms @param {number} other */
+export const timeBeside = (ms, other) => (time(ms) && new Date(ms).toDateString() === new Date(other).toDateString() ? CLOCK.format(ms) : time(ms));
+/** @param {string} text */
+export const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 /** @param {number[]} values */
 export const sum = (values) => values.reduce((all, value) => all + value, 0);
 
@@ -46,6 +51,8 @@ export function pathText(path) {
   return harmless(escaped.replace(/\u0000([0-9a-f]{2})/g, '\\x$1'));
 }
 
+/** What a hook or a mirror follows. @param {?string} path */
+export const scope = (path) => (path === null ? '–' : pathText(path) || 'the whole folder');
 /** A text as one word of a request. The empty path is the top of the folder. @param {string} text */
 export const word = (text) => text.replace(/[\s"]/g, escapeBytes) || '.';
 /** @param {string} path */

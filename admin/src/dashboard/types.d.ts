@@ -4,7 +4,7 @@ type Rights = 'none' | 'read' | 'full';
 type Fields = Record<string, string | number | boolean | null | undefined>;
 type Child = Node | string | null | undefined | false;
 
-interface Folder { daemon: string; rights: Rights; rights_max: Rights; status: Status }
+interface Folder { daemon: string; rights: Rights; rights_max: Rights; shell_path: string | null; status: Status }
 
 interface Status {
   verdict: 'ok' | 'degraded' | 'no-quorum';
@@ -15,7 +15,10 @@ interface Status {
   nodes: Host[]; mirrors?: Mirror[]; writers?: Writer[];
 }
 
-interface Problem { kind: string; node_id: string; is_mirror: boolean; hook: string | null; text: string; detail: string | null }
+interface Problem {
+  kind: string; node_id: string; is_mirror: boolean; hook: string | null; hold: string | null; directory: string | null;
+  text: string; detail: string | null; summary?: string; action?: string; command?: string | null;
+}
 
 interface Host {
   node_id: string; reached: 'yes' | 'silent' | 'no'; leads: boolean; member: string;
@@ -28,15 +31,16 @@ interface Host {
 }
 
 interface Hold { id: string; since_ms: number; files: number; directories: number; paths: string[] }
+interface HeldPage { paths: string[]; count: number; page_size: number }
 
 interface Hook {
   name: string; trigger: 'changes' | 'status'; path: string | null; state: string;
-  runs: number; failures: number; last_run_ms: number | null;
+  runs: number; failures: number; last_run_ms: number | null; failure: { count: number } | null;
 }
 
 interface Writer {
   directory: string; writer: string; is_service: boolean; is_running: boolean; standbys: string[];
-  state?: string | null; lag_ms?: Record<string, number>; service?: { name: string | null; turns: Turn[] } | null;
+  state?: string | null; lag_ms?: Record<string, number>; service?: { name: string | null; directory: string; turns: Turn[] } | null;
   unsent_ms?: number | null; cuts?: { pauses: number; median_pause_us: number } | null; pinned_cuts?: PinnedCut[];
 }
 interface PinnedCut { id: string; since_ms: number; files: number; lacks_room: boolean }

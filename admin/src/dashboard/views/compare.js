@@ -2,7 +2,7 @@
 
 import { restoreButton } from '../actions.js';
 import { breadcrumbs, here, link } from '../address.js';
-import { get, moment } from '../api.js';
+import { folderWord, get, moment } from '../api.js';
 import { diff } from '../diff.js';
 import { badge, disclosure, later, make, note, notice, titleBar } from '../dom.js';
 import { changeWords, number, pathText, time } from '../text.js';
@@ -19,10 +19,11 @@ function card(change, place) {
   return make('div', { class: 'card' }, isDirectory ? make('p', {}, ...summary) : disclosure(summary, body, place < OPEN_MAX));
 }
 
-/** @param {Shortlist<Difference>} list */
-function cards({ first, count }) {
+/** @param {Shortlist<Difference>} list @param {Moment} from @param {Moment} to */
+function cards({ first, count }, from, to) {
   if (count === 0) return [notice('Nothing differs between these two moments.')];
-  return [...first.map(card), count > first.length && notice(`And ${number(count - first.length)} more. Compare a subdirectory, or run pickbox diff, to see them.`)];
+  const command = make('code', {}, `pickbox diff ${folderWord()} --at @${from.index} --to-at @${to.index}`);
+  return [...first.map(card), count > first.length && notice(`And ${number(count - first.length)} more. To see them, compare a subdirectory or run `, command, '.')];
 }
 
 /** @returns {Promise<View>} */
@@ -35,6 +36,6 @@ export async function compareView() {
     ' to ', link(at === null ? 'now' : time(to.wall_ms), 'files', { path, at }),
   );
   const restore = at === null && restoreButton('Restore the earlier state', path, 'directory', from.index, time(from.wall_ms));
-  const list = later(get('compare', { path, since: from.index, until: to.index }).then(cards));
+  const list = later(get('compare', { path, since: from.index, until: to.index }).then((found) => cards(found, from, to)));
   return { parts: [titleBar(make('div', {}, breadcrumbs(path, at), range), restore), list] };
 }

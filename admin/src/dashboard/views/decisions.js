@@ -2,14 +2,17 @@
 
 import { actionButton } from '../actions.js';
 import { here, link } from '../address.js';
-import { query } from '../api.js';
+import { folderWord, query } from '../api.js';
 import { diff, downloadLink } from '../diff.js';
 import { badge, disclosure, make, note, notice, refill, row, titleBar } from '../dom.js';
-import { bytes, heldWords, pathText, time, word } from '../text.js';
+import { bytes, heldWords, number, pathText, time, word } from '../text.js';
 import { newsNotice } from './timeline.js';
 
 /** The diffs of so many conflicts are loaded at once, and the others when they are opened. */
 const OPEN_MAX = 5;
+
+/** @param {string} label @param {string} hold */
+const filesLink = (label, hold) => make('p', {}, link(label, 'held', { hold }));
 
 /** @param {Host} node @param {Hold} hold */
 function holdCard({ node_id: host, overwrites }, hold) {
@@ -39,7 +42,9 @@ function holdCard({ node_id: host, overwrites }, hold) {
     'div',
     { class: 'card' },
     bar,
-    make('ul', { class: 'lines' }, ...paths, hold.files > paths.length && make('li', { class: 'sub' }, 'and more')),
+    make('ul', { class: 'lines' }, ...paths),
+    (isOfRules || isOfRename) && filesLink('List the files that would be ignored', hold.id),
+    hold.files > paths.length && filesLink(`List all ${number(hold.files)} files`, hold.id),
     typeof overwritten?.undo_since === 'number' &&
       note('Some files were replicated before the hold began. After you reject it, undo those in the ', link(`timeline of ${host}`, 'timeline', { host }), '.'),
   );
@@ -56,7 +61,9 @@ function pinCard({ directory }, { id, files, since_ms: ms, lacks_room: lacksRoom
       fields: { action: 'approve', hold: id },
     }),
   );
-  return make('div', { class: 'card' }, bar, note('The changes are replicated. To return the whole directory to the cut before them, run ', make('code', {}, `pickbox reject ${id}`), '.'));
+  const reject = make('code', {}, `pickbox reject ${id} --folder ${folderWord()}`);
+  const advice = note('The changes are replicated. To return the whole directory to the cut before them, run ', reject, '.');
+  return make('div', { class: 'card' }, bar, advice, filesLink('List all files', id));
 }
 
 /** @param {Conflict} conflict @param {number} place */

@@ -2,8 +2,9 @@
 
 import { address, folderId } from '../address.js';
 import { totals } from '../api.js';
-import { badge, facts, make, note, notice, row } from '../dom.js';
-import { bytes, folderPath, number, verdict } from '../text.js';
+import { badge, facts, make, note, notice, row, withCommands } from '../dom.js';
+import { bytes, counted, folderPath, number, verdict } from '../text.js';
+import { problemSummary } from './problems.js';
 
 /** The figures of a folder. @param {Folder} folder */
 export function folderFigures(folder) {
@@ -23,12 +24,13 @@ export function folderFigures(folder) {
 /** @param {Folder} folder */
 function card(folder) {
   const { status } = folder;
-  const [reason] = status.reasons;
+  const [reason, ...others] = status.reasons;
+  const more = others.length > 0 ? ` (and ${counted(others.length, 'more problem')})` : '';
   const about = make(
     'div',
     {},
     row(make('h2', {}, folderPath(status)), badge(...verdict(status))),
-    note(reason ? `${reason.node_id}: ${reason.text}` : `On ${status.nodes.map((node) => node.node_id).join(', ')}`),
+    note(reason ? `${reason.node_id}: ${problemSummary(reason)}${more}` : `On ${status.nodes.map((node) => node.node_id).join(', ')}`),
   );
   return make('a', { class: 'card folder', href: address('overview', { folder: folderId(folder) }) }, about, folderFigures(folder));
 }
@@ -39,7 +41,7 @@ export function folderCards(folders, silent) {
   return [
     make('h1', {}, 'Folders on this host'),
     ...sorted.map(card),
-    ...silent.map((why) => notice(`No status from the daemon at ${why}`)),
+    ...silent.map((why) => notice('No status from the daemon at ', ...withCommands(why))),
     note('A folder is listed while its daemon is running.'),
   ];
 }

@@ -2,17 +2,17 @@
 
 import { actionButton, snapshotButton } from '../actions.js';
 import { link } from '../address.js';
-import { changes, folder } from '../api.js';
-import { badge, draw, facts, make, note, notice, refill, row, titleBar, titledTable } from '../dom.js';
-import { bytes, changeWords, counted, duration, number, pathText, sum, time, verdict } from '../text.js';
+import { folder } from '../api.js';
+import { badge, draw, facts, make, note, notice, refill, row, titleBar, titledTable, withCode } from '../dom.js';
+import { bytes, counted, duration, number, pathText, scope, sum, verdict } from '../text.js';
 import { delayChart, rateChart } from './charts.js';
 import { folderFigures } from './folders.js';
+import { hooksTable } from './hooks.js';
+import { joiningHelp } from './joining.js';
+import { problemList } from './problems.js';
+import { recentChanges } from './recent.js';
 import { turnsTable, writersTable } from './services.js';
-import { changeLink } from './timeline.js';
 
-const RECENT_MAX = 6;
-/** @type {Record<string, string>} */
-const HOOK_PROBLEMS = { 'hook-stopped': 'stopped', 'hook-looping': 'looping', 'hook-invalid': 'invalid', 'hook-link-broken': 'broken link' };
 /** @type {Record<string, string>} */
 const SIGNS = {
   ok: 'M5 12.5l4.5 4.5L19 7.5',
@@ -35,23 +35,25 @@ function verdictText(status) {
   return status.mirrors?.some((mirror) => mirror.behind !== 0) ? 'Some mirrors do not have every change yet.' : 'Every change is on every host.';
 }
 
-/** @param {Status} status */
-function verdictCard(status) {
-  const [word, tone] = verdict(status);
-  const reasons = status.reasons.map(({ node_id: name, text, detail }) => {
-    const parts = text.split('`').map((part, at) => (at % 2 ? make('code', {}, part) : part));
-    return make('li', {}, make('b', {}, name), make('span', {}, ...parts, detail && make('span', { class: 'mono' }, detail)));
-  });
-  const details = { Cluster: status.cluster_id, Leader: status.leader_id ?? 'none', Index: number(status.commit_index), 'Root digest': status.root_digest.slice(0, 16) };
-  return make(
-    'div',
-    { class: 'verdict', 'data-tone': tone },
-    draw('svg', { class: 'sign', viewBox: '0 0 24 24', 'aria-hidden': true }, draw('path', { d: SIGNS[tone] })),
-    make('div', {}, make('h1', {}, word), make('p', { id: 'verdict-text', class: 'sub' }, verdictText(status))),
-    !status.is_removed && folderFigures(folder()),
-    reasons.length > 0 && make('ul', { id: 'reasons', class: 'reasons' }, ...reasons),
-    facts(details, 'facts detail'),
-  );
+/** The card of the verdict, and the function that fills it. */
+function verdictCard() {
+  const [head, problems, foot] = [make('div', { class: 'contents' }), problemList(), make('div', { class: 'contents' })];
+  const element = make('div', { class: 'verdict' }, head, problems.element, foot);
+  /** @param {Status} status */
+  function update(status) {
+    const [word, tone] = verdict(status);
+    element.dataset.tone = tone;
+    refill(
+      head,
+      draw('svg', { class: 'sign', viewBox: '0 0 24 24', 'aria-hidden': true }, draw('path', { d: SIGNS[tone] })),
+      make('div', {}, make('h1', {}, word), make('p', { id: 'verdict-text', class: 'sub' }, verdictText(status))),
+      !status.is_removed && folderFigures(folder()),
+    );
+    problems.update(status.reasons);
+    const details = { Cluster: status.cluster_id, Leader: status.leader_id ?? 'none', Index: number(status.commit_index), 'Root digest': status.root_digest.slice(0, 16) };
+    refill(foot, facts(details, 'facts detail'));
+  }
+  return { element, update };
 }
 
 /** @param {Status} status @param {Host} node */
@@ -134,28 +136,6 @@ function transfersTable({ nodes }) {
   return titledTable('Transfers', { File: 'name', Hosts: '', Progress: '', Done: 'figure', Rate: 'figure', 'Time left': 'figure labelled' }, rows);
 }
 
-/** @param {Status} status @param {string} host @param {Hook} hook */
-function hookState(status, host, { name, state }) {
-  const problem = memberProblems(status, host).find((it) => it.hook === name);
-  return problem ? badge(HOOK_PROBLEMS[problem.kind] ?? 'failed', 'bad') : badge(state);
-}
-
-/** @param {?string} path */
-const scope = (path) => (path === null ? '–' : pathText(path) || 'the whole folder');
-
-/** @param {Status} status */
-function hooksTable(status) {
-  const rows = status.nodes.flatMap(({ node_id: name, reached, hooks = [] }) => hooks.map((hook) => [
-    hook.name,
-    name,
-    reached === 'yes' ? hookState(status, name, hook) : badge('unknown'),
-    hook.trigger === 'status' ? 'the status' : scope(hook.path),
-    time(hook.last_run_ms) || 'never',
-    `${number(hook.failures)} of ${counted(hook.runs, 'run')}`,
-  ]));
-  return titledTable('Hooks', { Hook: 'name', Host: '', State: '', Watches: 'long labelled', 'Last run': 'labelled', Failed: 'figure labelled' }, rows);
-}
-
 /** @param {Problem[]} problems @param {Mirror} mirror */
 function mirrorState(problems, { name, served_by: host, problem, behind }) {
   if (!host) return badge('offline', 'bad');
@@ -177,30 +157,20 @@ function decisionsNotice({ conflicts, nodes }) {
   return what && folder().rights !== 'none' && notice(`Waiting for your decision: ${what}. `, link('Review', 'decisions'));
 }
 
-/** Returns a function that keeps the latest changes in an element. @param {Element} element */
-function recentChanges(element) {
-  let [index, isLoading] = [-1, false];
-  return async (/** @type {Status} */ status) => {
-    if (isLoading || index === status.applied_index || folder().rights === 'none') return;
-    isLoading = true;
-    const page = await changes('').catch(() => null);
-    [index, isLoading] = [status.applied_index, false];
-    const rows = (page?.changes ?? []).slice(0, RECENT_MAX).map((it) => [changeLink(it), badge(...changeWords(it)), it.node_id, time(it.wall_ms)]);
-    refill(element, ...titledTable('Latest changes', { File: 'name', Change: '', Host: '', Time: 'figure' }, rows));
-  };
-}
-
 /** @returns {View} */
 export function overviewView() {
   const ids = ['verdict', 'writers', 'turns', 'transfers', 'changes', 'mirrors', 'hooks'];
   const [top, writers, turns, transfers, recent, mirrors, hooks] = ids.map((id) => make('section', { id, class: 'stack' }));
   const [buttons, hosts, charts] = [row(), make('ul', { class: 'nodes' }), make('div', { class: 'pair' })];
-  const hostsPart = make('section', { class: 'stack' }, titleBar(make('h2', {}, 'Hosts'), buttons), hosts);
+  const hostsPart = make('section', { class: 'stack' }, titleBar(make('h2', {}, 'Hosts'), buttons), hosts, joiningHelp());
+  const [card, notices] = [verdictCard(), make('div', { class: 'stack' })];
+  top.append(card.element, notices);
   const [drawRate, showRecent] = [rateChart(), recentChanges(recent)];
   return {
     parts: [top, hostsPart, writers, turns, transfers, recent, mirrors, hooks, charts],
     update(status) {
-      refill(top, verdictCard(status), decisionsNotice(status), status.upgrade && notice(status.upgrade));
+      card.update(status);
+      refill(notices, decisionsNotice(status), status.upgrade && notice(...withCode(status.upgrade)));
       // A removed host reaches none of the others, which says nothing about them.
       hostsPart.hidden = hooks.hidden = status.is_removed;
       refill(buttons, snapshotButton(), ...pauseButtons(status));

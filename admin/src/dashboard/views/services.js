@@ -54,7 +54,7 @@ function moveButtons(writer) {
 /** @param {Status} status */
 export function writersTable({ writers = [] }) {
   const rows = writers.map((it) => [it.directory, serviceState(it), it.writer, standbyWords(it), cutWords(it), moveButtons(it)]);
-  return titledTable('Services and writers', { Directory: 'name', Service: '', Writer: 'labelled', Standby: 'long labelled', Cuts: 'long labelled', Actions: 'long' }, rows);
+  return titledTable('Services and writers', { Directory: 'name', Service: '', Writer: 'labelled', Standby: 'long labelled', Cuts: 'labelled', Actions: 'long' }, rows);
 }
 
 /** @param {NonNullable<Turn['end']>} end */

@@ -4,15 +4,22 @@ import { openAction, restoreButton, snapshotButton } from '../actions.js';
 import { go, here, link, reopen } from '../address.js';
 import { changes, folder, snapshots } from '../api.js';
 import { badge, button, disclosure, failure, fill, make, note, notice, refill, select, titleBar } from '../dom.js';
-import { changeWords, counted, number, pathText, time } from '../text.js';
+import { ChangeGroups, REPEATS_MAX, isBusy } from '../groups.js';
+import { changeWords, counted, number, pathText, sum, time, timeBeside } from '../text.js';
 
-/** Changes of one host with shorter pauses between them belong together, as for `pickbox undo`. */
-const PAUSE_MS = 10_000;
-/** How many changes of a group are shown at once, and how many on request. */
+/** How many rows of a group are shown at once, and how many on request. */
 const SHOWN_MAX = 5;
-const KEPT_MAX = 200;
+const LISTED_MAX = 200;
+/** One load reads so many changes that are no repeats, and to complete a group as many as an undo can cover. */
+const DISTINCT_ENOUGH = 300;
+const DISTINCT_MAX = 100_000;
 
-/** @typedef {{newest: Change, oldest: Change, kept: Change[], count: number}} Group */
+/** @typedef {import('../groups.js').Group} Group */
+/** @typedef {import('../groups.js').Span} Span */
+/** @typedef {ReturnType<ChangeGroups['counts']>} Counts */
+
+/** How often a file changed, if that was more than once. @param {Span} span */
+export const versionWords = ({ count, oldest, newest }) => count > 1 && `${number(count)} versions since ${timeBeside(oldest.wall_ms, newest.wall_ms)}`;
 
 /** The path of a change, as a link to what it did. @param {Change} change */
 export function changeLink({ path, from, before, after, index }) {
@@ -29,57 +36,63 @@ export function newsNotice() {
   return { element, update };
 }
 
-/** @param {Change} earlier @param {Change} later @param {Snapshot[]} marks */
-function belongTogether(earlier, later, marks) {
-  if (earlier.node_id !== later.node_id || earlier.job?.began !== later.job?.began) return false;
-  if (marks.some(({ index }) => earlier.index <= index && index < later.index)) return false;
-  return Boolean(later.job) || later.wall_ms - earlier.wall_ms <= PAUSE_MS;
+/**
+ * The directories of the services that wrote while a group's other changes were made. An undo would fail for them: it
+ * takes back such a directory only as a whole, and only while its service is stopped.
+ * @param {Group} group @param {ChangeGroups} history
+ */
+function servicesBeside(group, history) {
+  const [shown, selected] = [[...group.rows.values()].map((it) => it.newest.path), history.pathsDuring(group)];
+  const services = (folder().status.writers ?? []).flatMap(({ service, is_running: isRunning }) =>
+    (service ? { directory: service.directory, isRunning, has: (/** @type {string} */ path) => `${path}/`.startsWith(`${service.directory}/`) } : []));
+  const showsOthers = shown.some((path) => !services.some((it) => it.has(path)));
+  return services.filter((it) => selected.some(it.has) && (!shown.some(it.has) || (it.isRunning && showsOthers))).map((it) => it.directory);
 }
 
-/** @param {Group[]} groups @param {Change} change It is older than all in the groups. @param {Snapshot[]} marks */
-function addChange(groups, change, marks) {
-  const last = groups.at(-1);
-  if (!last || !belongTogether(change, last.oldest, marks)) {
-    groups.push({ newest: change, oldest: change, kept: [change], count: 1 });
-    return;
-  }
-  last.oldest = change;
-  last.count += 1;
-  if (last.kept.length < KEPT_MAX) last.kept.push(change);
-}
-
-/** @param {Group} group @param {string} path */
-function offerUndo({ newest, oldest, count }, path) {
+/** @param {Group} group @param {ChangeGroups} history @param {string} path */
+function offerUndo(group, history, path) {
+  const { newest, oldest, count, rows } = group;
+  const hasEarlier = sum([...rows.values()].map((it) => it.count)) > count;
+  const limit = hasEarlier ? ' To go back to an earlier version of a busy file, open that file.' : '';
   const [start, end] = [time(oldest.wall_ms), time(newest.wall_ms)];
   const when = start === end ? `on ${end}` : `from ${start} to ${end}`;
   openAction({
     title: `Undo ${counted(count, 'change')} by ${newest.node_id}`,
-    text: `This takes back what ${newest.node_id} changed ${when}. It applies to all hosts, and leaves later work alone.`,
+    text: `This takes back what ${newest.node_id} changed ${when}. It applies to all hosts, and leaves later work alone.${limit}`,
     verb: 'Undo',
     fields: { action: 'undo', path, node: newest.node_id, since: oldest.index - 1, until: newest.index },
-    canExclude: true,
+    excluded: servicesBeside(group, history),
   });
 }
 
-/** @param {Change[]} list */
-const lines = (list) => make('ul', { class: 'lines' }, ...list.map((it) => make('li', {}, badge(...changeWords(it)), changeLink(it))));
+/** @param {Span} row */
+function line(row) {
+  const versions = versionWords(row);
+  const name = make('span', { class: 'row' }, changeLink(row.newest), versions && make('span', { class: 'sub' }, versions));
+  return make('li', {}, badge(...changeWords(row.newest)), name);
+}
 
-/** @param {Group} group @param {string} path @param {Child} loadRest A button, if the start of the group is not loaded yet. */
-function groupItem(group, path, loadRest) {
-  const { newest, oldest, kept, count } = group;
-  const title = `${newest.node_id} ${newest.job ? 'restored' : 'made'} ${loadRest ? 'at least ' : ''}${counted(count, newest.job ? 'item' : 'change')}`;
+/** @param {Span[]} rows */
+const lines = (rows) => make('ul', { class: 'lines' }, ...rows.map(line));
+
+/** @param {Group} group @param {ChangeGroups} history @param {string} path @param {Child} loadRest A button, if the start of the group is not loaded yet. */
+function groupItem(group, history, path, loadRest) {
+  const { newest, oldest } = group;
+  const rows = [...group.rows.values()].sort((one, other) => Number(isBusy(one)) - Number(isBusy(other)));
+  const count = rows.length;
+  const title = `${newest.node_id} ${newest.job ? 'restored' : 'changed'} ${loadRest ? 'at least ' : ''}${counted(count, 'item')}`;
   const indices = make('span', { class: 'detail' }, ` · index ${oldest.index} to ${newest.index}`);
   const controls = loadRest ? [loadRest] : [
     link('Differences', 'compare', { path, since: oldest.index - 1, at: newest.index }),
     link('Files before', 'files', { path, at: oldest.index - 1 }),
-    folder().rights === 'full' && button('Undo', () => offerUndo(group, path)),
+    folder().rights === 'full' && button('Undo', () => offerUndo(group, history, path)),
   ];
-  const rest = () => make('div', {}, lines(kept.slice(SHOWN_MAX)), count > kept.length && note(`and ${number(count - kept.length)} more`));
+  const rest = () => make('div', {}, lines(rows.slice(SHOWN_MAX, LISTED_MAX)), count > LISTED_MAX && note(`and ${number(count - LISTED_MAX)} more`));
   return make(
     'li',
     { class: 'card' },
     titleBar(make('div', {}, make('h2', {}, title), note(time(newest.wall_ms), indices)), ...controls),
-    lines(kept.slice(0, SHOWN_MAX)),
+    lines(rows.slice(0, SHOWN_MAX)),
     count > SHOWN_MAX && disclosure([`${number(count - SHOWN_MAX)} more`], rest, false),
   );
 }
@@ -95,27 +108,38 @@ function snapshotItem({ name, index, wall_ms: ms }, path) {
   return make('li', { class: 'card snapshot' }, bar);
 }
 
+/**
+ * Whether a load has read enough. Each but the first also completes the group at which the one before it ended.
+ * @param {Counts} before @param {Counts} now
+ */
+function isEnough(before, now) {
+  const wanted = before.distinct === 0 || now.breaks > before.breaks ? DISTINCT_ENOUGH : DISTINCT_MAX;
+  return now.distinct - before.distinct >= wanted || now.repeats - before.repeats >= REPEATS_MAX;
+}
+
 /** @returns {Promise<View>} */
 export async function timelineView() {
   const [path, node, news] = [here().text('path'), here().text('host'), newsNotice()];
   const [list, end, marks] = [make('ul', { class: 'timeline stack' }), make('div', { tabindex: -1 }), await snapshots()];
-  /** @type {Group[]} */
-  const groups = [];
+  const busy = here().text('busy');
+  const history = new ChangeGroups(marks, { foldsBusyFiles: busy !== 'each' });
   /** @type {?string} */
   let after = null;
+  let oldestIndex = 0;
 
-  /** Loads the first page, or further ones until the last group is complete. */
   async function load() {
-    const known = groups.length;
+    const [before, opened] = [history.counts(), location.hash];
     do {
       const page = await changes(path, { node, after });
-      page.changes.forEach((change) => addChange(groups, change, marks));
-      after = page.next;
-    } while (after && groups.length === known && list.isConnected);
-    const reach = (after && groups.at(-1)?.oldest.index) || 0;
+      page.changes.forEach((change) => history.add(change));
+      [after, oldestIndex] = [page.next, page.changes.at(-1)?.index ?? oldestIndex];
+    } while (after && !isEnough(before, history.counts()) && location.hash === opened);
+    const groups = history.groups({ hasOlder: after !== null });
+    /** @param {Group} group */
+    const loadRest = (group) => after && group === groups.at(-1) && history.mayGrow(group) && button('Load the rest', more);
     const items = [
-      ...marks.filter((it) => it.index >= reach).map((it) => ({ index: it.index, item: snapshotItem(it, path) })),
-      ...groups.map((it) => ({ index: it.newest.index, item: groupItem(it, path, after && it === groups.at(-1) && button('Load the rest', more)) })),
+      ...marks.filter((it) => !after || it.index >= oldestIndex).map((it) => ({ index: it.index, item: snapshotItem(it, path) })),
+      ...groups.map((it) => ({ index: it.newest.index, item: groupItem(it, history, path, loadRest(it)) })),
     ];
     fill(list, ...items.sort((one, other) => other.index - one.index).map((it) => it.item));
     if (items.length === 0) fill(end, notice('No changes are recorded.'));
@@ -133,7 +157,8 @@ export async function timelineView() {
   await load();
   /** @type {[string, string][]} */
   const hosts = folder().status.nodes.map((it) => [it.node_id, it.node_id]);
-  const filter = select('Host', [['', 'All hosts'], ...hosts], node, (host) => go('timeline', { path, host }));
-  const bar = titleBar(make('h1', {}, path ? `Timeline of ${path}` : 'Timeline'), filter, snapshotButton());
+  const filter = select('Host', [['', 'All hosts'], ...hosts], node, (host) => go('timeline', { path, host, busy }));
+  const folding = select('Repeats', [['', 'In one row'], ['each', 'In each group']], busy, (value) => go('timeline', { path, host: node, busy: value }));
+  const bar = titleBar(make('h1', {}, path ? `Timeline of ${path}` : 'Timeline'), filter, folding, snapshotButton());
   return { parts: [bar, news.element, list, end], update: news.update };
 }

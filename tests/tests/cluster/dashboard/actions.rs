@@ -5,12 +5,9 @@ use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::process::Command;
 
-use pickbox_tests::cluster::{Browser, tool_program};
+use pickbox_tests::cluster::tool_program;
 
-use super::{HOLD, ODD, assert_unharmed, cluster, confirm, press};
-
-/// Means something to a shell, an address, the protocol and the command line, and is not UTF-8.
-const NASTY: &[u8] = b"--x '\"$(id)\\ &a=%41#?+\n\xe9\xe2\x80\xae@1";
+use super::{HOLD, NASTY, ODD, assert_unharmed, cluster, confirm, open, press};
 
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
@@ -20,8 +17,7 @@ fn the_page_takes_snapshots_restores_and_undoes() {
     fs::write(&nasty, "first").unwrap();
     cluster.write(1, ODD, "good");
     let good = cluster.await_converged();
-    let browser = Browser::start(&[]);
-    browser.open(&format!("http://localhost:{port}/"));
+    let browser = open(port);
     press(&browser, "Take a snapshot");
     browser.await_text("pickbox snapshot create --folder /");
     confirm(&browser, "Take the snapshot");
@@ -83,8 +79,7 @@ fn unticked_paths_are_left_out_of_an_undo() {
         cluster.write(1, path, "later");
     }
     cluster.await_converged();
-    let browser = Browser::start(&[]);
-    browser.open(&format!("http://localhost:{port}/"));
+    let browser = open(port);
     press(&browser, "Timeline");
     press(&browser, "Undo");
     let untick = |path: &str| {
@@ -114,8 +109,7 @@ fn the_page_pauses_resolves_rejects_and_approves() {
         cluster.write(0, &format!("many/{number}{ODD}"), "content");
     }
     let whole = cluster.await_converged();
-    let browser = Browser::start(&[]);
-    browser.open(&format!("http://localhost:{port}/"));
+    let browser = open(port);
     press(&browser, "Decisions");
     for (label, verb, left) in
         [("Reject", "Restore the files", whole.len()), ("Approve", "Delete on all", 0)]

@@ -5,7 +5,7 @@ use std::fs;
 use pickbox_tests::cluster::{Browser, Cluster, env_number, free_pair, http};
 use serde_json::json;
 
-use super::{ENTER, assert_unharmed, press};
+use super::{ENTER, assert_unharmed, press, put};
 use crate::guarantees::files::noise;
 
 const SCRIPT: &str = "<script src=/page.js></script><img src=x>";
@@ -18,8 +18,7 @@ fn the_page_browses_searches_compares_and_downloads() {
     let ask = |line: &str| assert!(cluster.ask(0, line).unwrap().starts_with("OK"));
     let (large, hundreds) = (noise(1, 600_000), env_number("FILES", 1100) / 100);
     for hundred in 0..hundreds {
-        let put = |number| json!({ "op": "put", "path": format!("many/f{hundred:04}{number:02}"), "text": "" });
-        ask(&format!("TXN {}", json!({ "do": (0..100).map(put).collect::<Vec<_>>() })));
+        put(&cluster, 0, (0..100).map(|number| format!("many/f{hundred:04}{number:02}")), "");
     }
     cluster.write(0, "a.bin", &large);
     cluster.write(0, "page.html", SCRIPT);

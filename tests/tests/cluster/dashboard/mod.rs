@@ -2,23 +2,57 @@
 
 mod actions;
 mod browsing;
+mod busy;
 mod rights;
+mod trouble;
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use pickbox_tests::cluster::{Browser, Cluster, LOOK_AGAIN, free_pair};
+use serde_json::json;
 
 use crate::guarantees::files::noise;
 
 /// A name that would be a program if it were put into the page as it is.
 const ODD: &str = "<img src=x onerror=document.title='hacked'>.md";
+/// Means something to a shell, an address, the protocol and the command line, and is not UTF-8.
+const NASTY: &[u8] = b"--x '\"$(id)\\ &a=%41#?+\n\xe9\xe2\x80\xae@1";
 const HOLD: &str = "--hold-deletes=5,10";
 
 fn cluster(flag: &str) -> (Cluster, u16) {
     let (port, _) = free_pair();
     (Cluster::start_with(3, &[&format!("--dashboard-port={port}"), flag]), port)
+}
+
+/// A browser that shows the dashboard on this port.
+fn open(port: u16) -> Browser {
+    let browser = Browser::start(&[]);
+    browser.open(&format!("http://localhost:{port}/"));
+    browser
+}
+
+/// Writes files in one entry of the log.
+fn put(cluster: &Cluster, node: usize, paths: impl IntoIterator<Item: AsRef<str>>, text: &str) {
+    let steps =
+        paths.into_iter().map(|it| json!({ "op": "put", "path": it.as_ref(), "text": text }));
+    let line = format!("TXN {}", json!({ "do": steps.collect::<Vec<_>>() }));
+    let answer = cluster.ask(node, &line).unwrap();
+    assert!(answer.starts_with("OK"), "{answer}");
+}
+
+/// An expression for the texts of the elements that a selector finds.
+fn texts_script(selector: &str) -> String {
+    format!("[...document.querySelectorAll('{selector}')].map((it) => it.textContent)")
+}
+
+fn texts(browser: &Browser, selector: &str) -> Vec<String> {
+    serde_json::from_value(browser.run(&format!("return {}", texts_script(selector)))).unwrap()
+}
+
+fn await_texts(browser: &Browser, selector: &str, wanted: &[&str]) {
+    browser.await_that(&format!("{}.join() === {}.join()", texts_script(selector), json!(wanted)));
 }
 
 /// The key Enter in `WebDriver`.
@@ -29,7 +63,7 @@ pub(crate) fn press(browser: &Browser, label: &str) {
     browser.await_that(&format!(
         "!document.querySelector('[aria-busy]') && [...document.querySelectorAll('a, button')].some((it) =>
             it.textContent.startsWith({}) && (it.focus(), document.activeElement === it))",
-        serde_json::json!(label)
+        json!(label)
     ));
     browser.type_keys(ENTER);
     // The events that the key causes are handled by the next frame.
@@ -82,9 +116,8 @@ fn a_file_that_is_being_sent_is_shown_and_not_called_arrived() {
     browser.await_that(&format!("{verdict} === 'Changes are being replicated.'"));
 
     // A failed hook of another node is shown too, with its path and its error as text.
-    let failure = serde_json::json!({ "step": "command", "index": 1, "count": 1, "text": ODD });
-    let hook =
-        serde_json::json!({ "name": "reload", "path": ODD, "state": "idle", "failure": failure });
+    let failure = json!({ "step": "command", "index": 1, "count": 1, "text": ODD });
+    let hook = json!({ "name": "reload", "path": ODD, "state": "idle", "failure": failure });
     assert_eq!(cluster.ask(1, &format!("HOOK SET {hook}")).unwrap(), "OK noted");
     browser.await_that(
         "/^reloadnode2(failed|stopped)<img /.test(document.querySelector('#hooks tbody')?.textContent)",
@@ -242,8 +275,8 @@ fn a_hostile_page_gets_nothing() {
             browser.open(&format!("http://{name}:{}/", address.port()));
             let got = browser
                 .run(&ATTACK.replace("CLUSTER", &id).replace("PORTS", &format!("{ports:?}")));
-            assert_eq!(got, serde_json::json!([]), "from {name}");
-            assert_eq!(browser.run(FRAMES), serde_json::json!([]), "from {name}");
+            assert_eq!(got, json!([]), "from {name}");
+            assert_eq!(browser.run(FRAMES), json!([]), "from {name}");
         }
         // A shared link is all that works from another site.
         let _ = browser

@@ -30,6 +30,8 @@ fn assert_answers(browser: &Browser, folder: &Cluster, reading: u16, acting: u16
     for route in ["query", "totals", "search", "diff", "download", "compare"] {
         assert_eq!(status(browser, "GET", &format!("{route}?{query}")), reading, "{route}");
     }
+    let no_such_hold = if reading == 200 { 409 } else { reading };
+    assert_eq!(status(browser, "GET", &format!("held?{query}&hold=node1-1")), no_such_hold);
     for route in ["preview", "act"] {
         assert_eq!(status(browser, "POST", &format!("{route}?{query}")), acting, "{route}");
     }

@@ -3,7 +3,7 @@
 mod cuts;
 mod orders;
 mod pausing;
-mod pinned;
+pub(crate) mod pinned;
 mod restoring;
 pub(crate) mod services;
 mod stopping;

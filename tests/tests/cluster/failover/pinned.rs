@@ -13,13 +13,13 @@ use crate::locks::{finish, start};
 const PINNED: &str = "cut-pinned";
 
 /// A service that runs each file `job` in its directory.
-pub(super) fn serve(cluster: &Cluster, node: usize) -> Child {
+pub(crate) fn serve(cluster: &Cluster, node: usize) -> Child {
     let service = r#"while sleep 0.05; do [ -e job ] && (cd "$F/app"; sh) <job && rm job; done"#;
     own(cluster, node, "--ttl 60 --max-pause 10s", service)
 }
 
 /// Has the service run a script, and flushes its writer.
-pub(super) fn work(cluster: &Cluster, writer: usize, script: &str) {
+pub(crate) fn work(cluster: &Cluster, writer: usize, script: &str) {
     let [draft, job] = ["draft", "job"].map(|name| cluster.root().join(name));
     fs::write(&draft, script).unwrap();
     fs::rename(draft, &job).unwrap();
@@ -33,7 +33,7 @@ fn pins(cluster: &Cluster, node: usize) -> Vec<String> {
     reasons.filter(|it| it.kind.word() == PINNED).filter_map(|it| it.hold).collect()
 }
 
-fn fill(directory: &str) -> String {
+pub(crate) fn fill(directory: &str) -> String {
     format!("mkdir {directory}; for i in $(seq 10 49); do echo $i >{directory}/$i; done")
 }
 

@@ -1,0 +1,87 @@
+// The latest changes of the overview, one row for each file.
+
+import { link } from '../address.js';
+import { changes, folder } from '../api.js';
+import { badge, note, refill, titledTable } from '../dom.js';
+import { REPEATS_MAX, addToSpan, isBusy } from '../groups.js';
+import { changeWords, counted, time } from '../text.js';
+import { changeLink, versionWords } from './timeline.js';
+
+/** So many quiet files are shown, and as many busy ones: those cannot push the others out. */
+const SHOWN_MAX = 6;
+/** How many files are remembered with their counts. */
+const KEPT_MAX = 1000;
+
+/**
+ * The files that changed last up to `index`, by path, the newest first. `hasOlder`: not all of the history was read.
+ * @typedef {{index: number, files: Map<string, import('../groups.js').Span>, hasOlder: boolean}} Recent
+ */
+
+/** By cluster. It outlasts the view, so that a busy history is searched only once. @type {Map<string, Recent>} */
+const known = new Map();
+
+/** @param {Recent} recent */
+function recentTable({ files, hasOlder }) {
+  const shown = [];
+  const counts = { quiet: 0, busy: 0 };
+  for (const file of files.values()) {
+    if (counts.quiet === SHOWN_MAX) break;
+    if (++counts[isBusy(file) ? 'busy' : 'quiet'] <= SHOWN_MAX) shown.push(file);
+  }
+  const rows = shown.map((it) => [changeLink(it.newest), badge(...changeWords(it.newest)), it.newest.node_id, time(it.newest.wall_ms), versionWords(it)]);
+  const columns = { File: 'name', Change: '', Host: '', Time: 'figure', ...(shown.some((it) => it.count > 1) && { Versions: 'figure sub' }) };
+  const rest = [
+    counts.busy > SHOWN_MAX && counted(counts.busy - SHOWN_MAX, 'more busy file'),
+    hasOlder && counts.quiet < SHOWN_MAX && 'older changes',
+  ].filter(Boolean).join(' and ');
+  return [...titledTable('Latest changes', columns, rows), rest && note('The ', link('timeline', 'timeline'), ` has ${rest}.`)];
+}
+
+/** Puts the files of an earlier time behind those that have changed since. @param {Recent} recent @param {Recent} earlier */
+function append(recent, earlier) {
+  recent.hasOlder = earlier.hasOlder;
+  for (const [path, file] of earlier.files) {
+    const newer = recent.files.get(path);
+    if (newer) recent.files.set(path, { ...file, newest: newer.newest, count: file.count + newer.count });
+    else if (recent.files.size < KEPT_MAX) recent.files.set(path, file);
+    else recent.hasOlder = true;
+  }
+}
+
+/** Reads the changes that are not known yet, and shows the result. @param {Element} element @param {Status} status */
+async function load(element, { cluster_id: cluster, applied_index: index }) {
+  const last = known.get(cluster);
+  // A node that takes over the page may be behind.
+  const earlier = last && last.index <= index ? last : null;
+  /** @type {Recent} */
+  const recent = { index, files: new Map(), hasOlder: true };
+  /** @type {?string} */
+  let after = null;
+  for (let read = 0; recent.hasOlder && read < REPEATS_MAX && recent.files.size < KEPT_MAX; ) {
+    const page = await changes('', { after, since: earlier?.index, until: index });
+    // Further requests might go to another folder.
+    if (!element.isConnected) return;
+    page.changes.forEach((change) => addToSpan(recent.files, change.path, change));
+    read += page.changes.length;
+    after = page.next;
+    recent.hasOlder = after !== null;
+    if (earlier) continue;
+    refill(element, ...recentTable(recent));
+    if ([...recent.files.values()].filter((it) => it.count === 1).length >= SHOWN_MAX) break;
+  }
+  if (earlier && !recent.hasOlder) append(recent, earlier);
+  known.set(cluster, recent);
+  refill(element, ...recentTable(recent));
+}
+
+/** Returns a function that keeps the latest changes in an element. @param {Element} element */
+export function recentChanges(element) {
+  let [index, isLoading] = [-1, false];
+  return async (/** @type {Status} */ status) => {
+    if (isLoading || index === status.applied_index || folder().rights === 'none') return;
+    isLoading = true;
+    // A cluster whose upgrade is not finished lists no changes.
+    await load(element, status).catch(() => refill(element));
+    [index, isLoading] = [status.applied_index, false];
+  };
+}
