@@ -86,6 +86,7 @@ impl Store {
                 brake: options.brake_rule,
                 owners: options.owner_rule,
                 accounts,
+                missing_accounts: options.missing_accounts.clone(),
                 newest: level::NEWEST,
             },
             index,

@@ -19,7 +19,10 @@ const NAME_BYTES_MAX: usize = 31;
 /// If a change or a token is given for a folder that is set up already, its path is enough to choose the node.
 pub(super) fn choose_node(host: &Host<'_>, arguments: &SetupArguments, request: &mut SetupRequest) {
     let has_groups = arguments.admin_group.is_some() || arguments.reader_group.is_some();
-    if !(has_groups || super::changes::are_requested(request) || request.token().is_some())
+    if !(has_groups
+        || !arguments.missing_account.is_empty()
+        || super::changes::are_requested(request)
+        || request.token().is_some())
         || arguments.name.is_some()
     {
         return;
@@ -92,7 +95,7 @@ fn check_new_name(group: &str) -> Result<(), CliError> {
 }
 
 /// The text of the settings that the steps write. If they write none, steps are added that do so and restart the node.
-fn settings_text<'a>(
+pub(super) fn settings_text<'a>(
     host: &Host<'_>,
     instance: &Instance,
     steps: &'a mut Vec<SetupStep>,
@@ -115,7 +118,7 @@ fn settings_text<'a>(
     });
     text.ok_or_else(|| {
         CliError::Usage(format!(
-            "{} is not UTF-8 text. Set admin-group or reader-group in it with an editor.",
+            "{} is not UTF-8 text. Change the setting in it with an editor.",
             file.display()
         ))
     })

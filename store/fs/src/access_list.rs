@@ -179,6 +179,18 @@ pub(super) fn set_rights(
     Ok(())
 }
 
+/// Writes the lists that are given, each in one call. It removes none, and does nothing on a disk without lists.
+pub(super) fn write_lists(thing: &FileHandle, mode: u16, lists: &Lists<u32>) -> Result<(), Errno> {
+    let access = lists.access.as_ref().map(|list| (ACCESS, PosixAcl::of_file(mode, list)));
+    let default = lists.default.as_ref().map(|list| (DEFAULT, PosixAcl::of_file(0, list)));
+    for (which, wanted) in access.into_iter().chain(default) {
+        if read_acl(thing, which)?.as_ref() != Some(&wanted) {
+            is_set(thing, thing.set_attribute(which, &wanted.write()))?;
+        }
+    }
+    Ok(())
+}
+
 /// The mode, reduced so that nobody has more rights than by this list.
 fn closed(mode: u16, list: &AccessList<u32>) -> u16 {
     let bits = list.bounds(RIGHTS, |_, _| true);

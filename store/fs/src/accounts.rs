@@ -2,7 +2,7 @@
 //!
 //! The answers come from a [`NameService`], which may ask a directory server, and so may fail or
 //! hang. A look-up without an answer is [`AccountUnknown`], never "no such account". Answers are
-//! cached, and stay valid between two calls of [`Accounts::set_time`].
+//! cached, and stay valid between two calls of [`Accounts::set_time`]. A change of the local tables drops them.
 //!
 //! With [`AccountMapping::ByNumber`], numbers are taken as they are, and no owner waits for a look-up.
 
@@ -29,6 +29,8 @@ const RETRY_MS: u64 = 5_000;
 const TIMEOUT_MS: u64 = 30_000;
 /// Time between two removals of old answers.
 const SWEEP_MS: u64 = 1_000;
+/// Least time between two checks whether the local tables have changed.
+const VERSION_MS: u64 = 10;
 /// Most look-ups in progress; each takes a thread. Repeated ones get only half of them, so that
 /// accounts that hang leave room for the others.
 pub const LOOKUPS_MAX: usize = 32;
@@ -72,6 +74,21 @@ enum Lookup {
     Open { error: Option<Errno>, retry_ms: u64 },
 }
 
+impl Lookup {
+    fn is_root(&self) -> bool {
+        matches!(self, Self::Answered { account: Some((name, 0)), .. } if name == "root")
+    }
+}
+
+/// What a user or group of the log is on this host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LocalAccount {
+    /// The number that stands for it; `None` if its ACL entries are left out.
+    pub id: Option<u32>,
+    /// Whether the host lacks the name, or has given a number without a name to an account.
+    pub is_missing: bool,
+}
+
 /// The accounts of this host, with a cache.
 #[derive(Debug)]
 pub struct Accounts {
@@ -82,6 +99,9 @@ pub struct Accounts {
     in_progress: usize,
     now_ms: u64,
     next_sweep_ms: u64,
+    /// The [`NameService::version`] for which the answers hold.
+    version: Option<u64>,
+    next_version_ms: u64,
 }
 
 impl Accounts {
@@ -106,8 +126,17 @@ impl Accounts {
     /// Accounts from this name service, mapped in this way.
     #[must_use]
     pub fn new(service: Box<dyn NameService>, mapping: AccountMapping) -> Self {
-        let lookups = HashMap::new();
-        Self { lookups, service, mapping, in_progress: 0, now_ms: 0, next_sweep_ms: 0 }
+        let (lookups, version) = (HashMap::new(), service.version());
+        Self {
+            lookups,
+            service,
+            mapping,
+            in_progress: 0,
+            now_ms: 0,
+            next_sweep_ms: 0,
+            version,
+            next_version_ms: 0,
+        }
     }
 
     /// Accounts of another host, for tests.
@@ -125,7 +154,7 @@ impl Accounts {
             let (has_room, is_busy) = (self.lookups.len() < ANSWERS_MAX, self.awaits_replies());
             self.lookups.retain(|_, lookup| match lookup {
                 // Root stays, so that its files pass even if all look-ups in progress hang.
-                Lookup::Answered { account: Some((name, 0)), .. } if name == "root" => true,
+                _ if lookup.is_root() => true,
                 Lookup::Answered { until_ms, .. } => has_room && now_ms < *until_ms,
                 // One that may still hang must not count as new when it is repeated.
                 Lookup::Open { retry_ms, .. } => {
@@ -134,6 +163,34 @@ impl Accounts {
             });
         }
         while self.take_reply(Patience::None) {}
+    }
+
+    /// Whether the number that an account of the log has here can change.
+    #[must_use]
+    pub fn may_change(&self) -> bool {
+        self.mapping == AccountMapping::ByName && self.version.is_some()
+    }
+
+    /// The present [`NameService::version`]. Answers from an earlier one are dropped.
+    pub fn version(&mut self) -> Option<u64> {
+        if self.may_change() && self.now_ms >= self.next_version_ms {
+            self.next_version_ms = self.now_ms + VERSION_MS;
+            let version = self.service.version();
+            if std::mem::replace(&mut self.version, version) != version {
+                self.lookups.retain(|_, it| it.is_root() || matches!(it, Lookup::Open { .. }));
+            }
+        }
+        self.version
+    }
+
+    /// Drops the answers that no account has a name. A directory server does not announce new accounts.
+    pub fn forget_missing_names(&mut self) {
+        self.lookups.retain(|query, lookup| {
+            !matches!(
+                (query, lookup),
+                (AccountQuery::IdOf(..), Lookup::Answered { account: None, .. })
+            )
+        });
     }
 
     /// Whether replies of the name service are outstanding.
@@ -187,6 +244,39 @@ impl Accounts {
         }))
     }
 
+    /// What an owning user or group is here, for files that have the number `held`. If the account is missing, they keep
+    /// that number while it is free: a name service may deny its accounts while it starts.
+    ///
+    /// # Errors
+    /// When a look-up has no answer.
+    pub fn local_owner(
+        &mut self,
+        kind: AccountKind,
+        owner: &Account,
+        held: u32,
+    ) -> Result<LocalAccount, AccountUnknown> {
+        let mut id = self.owner_id(kind, owner)?;
+        let is_missing = self.mapping == AccountMapping::ByName
+            && owner.id() != 0
+            && self.id_of(kind, &owner.principal())?.is_none();
+        if is_missing && held != 0 && self.unnamed(kind, held)?.is_some() {
+            id = held;
+        }
+        Ok(LocalAccount { id: Some(id), is_missing })
+    }
+
+    /// What a user or group of an access list is here.
+    ///
+    /// # Errors
+    /// When the look-up has no answer.
+    pub fn local_principal(
+        &mut self,
+        kind: AccountKind,
+        who: &Principal,
+    ) -> Result<LocalAccount, AccountUnknown> {
+        self.id_of(kind, who).map(|id| LocalAccount { id, is_missing: id.is_none() })
+    }
+
     /// A user or group of an access list, as the log has it.
     ///
     /// # Errors
@@ -230,6 +320,9 @@ impl Accounts {
         &mut self,
         query: &AccountQuery,
     ) -> Result<Option<(String, u32)>, AccountUnknown> {
+        if !self.lookups.get(query).is_some_and(Lookup::is_root) {
+            self.version();
+        }
         match self.lookups.get(query) {
             None if self.in_progress < LOOKUPS_MAX => self.ask(query, None, Patience::Brief),
             Some(Lookup::Open { error, retry_ms })

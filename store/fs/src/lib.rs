@@ -72,7 +72,7 @@ use kernel::{Entries, FileHandle};
 pub use access_list::with_group;
 #[cfg(any(test, feature = "simulated"))]
 pub use accounts::fake::{FakeNameService, ServiceHealth};
-pub use accounts::{AccountUnknown, Accounts, LOOKUPS_MAX};
+pub use accounts::{AccountUnknown, Accounts, LOOKUPS_MAX, LocalAccount};
 pub use error::FolderError;
 pub use file::File;
 pub use file_system::{SilentFileSystem, mount_identity};
@@ -197,6 +197,12 @@ impl Folder {
     #[must_use]
     pub fn is_labelled(&self) -> bool {
         self.is_labelled
+    }
+
+    /// The operator's path, if it was opened by path.
+    #[must_use]
+    pub fn path(&self) -> Option<&Path> {
+        self.at.as_deref()
     }
 
     /// Another handle on the same folder, whatever is at its path now.

@@ -1,12 +1,16 @@
 //! Questions about users and groups, and the services that answer them.
 
 use std::collections::VecDeque;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::{fmt, io};
 
 use nix::unistd::{Gid, Group, Uid, User};
 use rustix::io::Errno;
 
 use pickbox_types::owner::AccountKind;
+
+/// The files that `useradd` and its relatives change. The sandbox does not restrict `stat`.
+const LOCAL_TABLES: [&str; 2] = ["/etc/passwd", "/etc/group"];
 
 /// A look-up of one user or group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -50,10 +54,7 @@ impl AccountQuery {
 
 impl fmt::Display for AccountQuery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let kind = match self.kind() {
-            AccountKind::User => "user",
-            AccountKind::Group => "group",
-        };
+        let kind = self.kind();
         match self {
             Self::NameOf(_, id) => write!(f, "{kind} {id}"),
             Self::IdOf(_, name) => write!(f, "{kind} '{}'", name.escape_debug()),
@@ -77,6 +78,16 @@ pub trait NameService: fmt::Debug + Send {
 
     /// The next reply, if there is one.
     fn reply(&mut self, patience: Patience) -> Option<(AccountQuery, AccountReply)>;
+
+    /// A number that changes with the local tables of accounts; `None` if the accounts never change.
+    fn version(&self) -> Option<u64> {
+        let mut hasher = DefaultHasher::new();
+        for table in LOCAL_TABLES {
+            let stat = rustix::fs::stat(table).ok();
+            stat.map(|it| (it.st_ino, it.st_size, it.st_ctime, it.st_ctime_nsec)).hash(&mut hasher);
+        }
+        Some(hasher.finish())
+    }
 }
 
 /// The system's name service, called in the thread that asks. For programs that may block.

@@ -6,9 +6,10 @@
 
 use rustix::io::Errno;
 
-use super::access_list::{own_mode, set_mode, set_rights};
+use super::access_list::{own_mode, set_mode, set_rights, write_lists};
 use super::inherit::is_unsupported;
 use super::{Dir, File, FileHandle, FolderError, Kind, Properties, Result, Stat};
+use pickbox_types::access_list::Lists;
 use pickbox_types::name::Name;
 use pickbox_types::owner::Ids;
 use pickbox_types::time::Time;
@@ -62,6 +63,48 @@ impl Dir {
 }
 
 impl Dir {
+    /// Changes only the owner of an entry, so a program may be writing to it.
+    ///
+    /// # Errors
+    /// `Unstable` when inode, owner or mode are not those of `expected`, and as `chown(2)`.
+    pub fn change_owner(&self, name: &Name, expected: &Stat, ids: Ids) -> Result<Stat> {
+        let changed = |from, to| (from != to).then_some(to);
+        self.change_rights(name, expected, |entry| {
+            entry.set_owner(changed(expected.uid, ids.uid), changed(expected.gid, ids.gid))
+        })
+    }
+
+    /// Likewise replaces the access lists that are given. `mode` is the one in the log.
+    ///
+    /// # Errors
+    /// As [`Self::change_owner`].
+    pub fn change_lists(
+        &self,
+        name: &Name,
+        expected: &Stat,
+        mode: u16,
+        lists: &Lists<u32>,
+    ) -> Result<Stat> {
+        self.change_rights(name, expected, |entry| write_lists(entry, mode, lists))
+    }
+
+    fn change_rights(
+        &self,
+        name: &Name,
+        expected: &Stat,
+        change: impl FnOnce(&FileHandle) -> std::result::Result<(), Errno>,
+    ) -> Result<Stat> {
+        let failed = |errno| self.error(name, errno);
+        let entry = self.pin(name).map_err(failed)?;
+        let stat = entry.stat().map_err(failed)?;
+        if !stat.same_inode(expected) || (stat.mode, stat.ids()) != (expected.mode, expected.ids())
+        {
+            return Err(FolderError::Unstable(self.path().join(name)));
+        }
+        // RACE: a user's change of the same attribute between the look and this call is overwritten.
+        change(&entry).and_then(|()| entry.stat()).map_err(failed)
+    }
+
     /// Sets the modification time of this directory.
     ///
     /// # Errors

@@ -3,6 +3,7 @@
 //! There may be a million rows, and nearly all of them equal their records. So records and rows are read in
 //! the order of the index, and only rows that differ are settled one by one ([`Engine::settle`]).
 
+use crate::engine::disk::owners::census::Census;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::engine::uneven_rows::uneven_rows;
@@ -53,12 +54,22 @@ impl Engine {
     /// The rows that may differ from their records or have work pending, in order. While files are suspect or being
     /// adopted, these are all rows, because `settle` decides about such files.
     fn rows_to_settle(&mut self) -> Result<Vec<LocalId>, Fatal> {
+        let mut census = Census::new(self.disk.owners.rule, self.me);
         let is_doubtful = self.lifecycle.cut.is_some() || !self.lifecycle.suspects.is_empty();
         if is_doubtful || self.inbound.incoming.has_doubts() || self.lifecycle.adoption.is_some() {
-            return Ok(self.tables()?.ids()?);
+            let rows = self.tables()?.ids()?;
+            if self.disk.owners.lacks_census() {
+                for id in &rows {
+                    self.row(*id)?.iter().for_each(|row| census.count_row(row));
+                }
+                self.disk.owners.begin_census(census);
+            }
+            return Ok(rows);
         }
         self.index.commit()?;
-        let mut rows = uneven_rows(&self.index.reader(), self.rows.end(), self.disk.owners.rule)?;
+        let mut rows =
+            uneven_rows(&self.index.reader(), self.rows.end(), self.disk.owners.rule, &mut census)?;
+        self.disk.owners.begin_census(census);
         rows.extend(self.pending.ids());
         let tables = Tables::of(&self.index)?;
         for file in self.inbound.incoming.files() {

@@ -90,6 +90,7 @@ impl Engine {
         );
         let moved_by = self.before_row_changes(id, row)?;
         let RowChange { former, had_name, deprived } = self.rows.put(&self.index, id, row)?;
+        self.disk.owners.row_changed(id, former.as_ref(), row);
         self.lifecycle.index_changed = true;
         if let Some(other) = deprived {
             // Only one file can have a name: the other one is found elsewhere, or was deleted.

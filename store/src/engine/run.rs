@@ -87,6 +87,7 @@ impl Engine {
         let has_to_place = !self.inbound.unplaced.is_empty() && self.may(Activity::Place);
         has_to_place
             || self.cuts.has_work()
+            || self.has_owners_to_correct()
             || self.has_pages_to_send()
             || self.has_cut_to_propose()
             || self.has_drafts_to_fill()
@@ -173,6 +174,7 @@ impl Engine {
         self.focus_watcher();
         self.flush_journal()?;
         send(self)?;
+        self.owners_turn()?;
         self.tick()?;
         self.bring_ignored_home()?;
         self.send_pages()?;
@@ -490,6 +492,7 @@ impl Engine {
         let all = [
             self.next_tick(self.pending.waits_for_time()),
             self.disk_deadline(),
+            self.owners_deadline(),
             self.sightings_deadline(),
             self.inbound_deadline(),
             self.cluster_deadline(),

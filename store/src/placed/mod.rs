@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 pub use self::row_state::RowState;
 pub use tables::{ReadTables, Tables};
 
+use crate::access_list::RIGHTS;
 use crate::content_id::ContentId;
 use crate::folder::{Kind, ReplicatedAttributes, Stat, with_group};
 use crate::name::Name;
@@ -136,6 +137,14 @@ impl Seen {
             // The group bits that were noted are the mask of a list that is gone.
             noted.made.mode |= list_bits(Some(0));
         }
+        if let Some(noted) = &mut self.unsupported
+            && xattrs.has_lists()
+            && noted.made.xattrs != xattrs
+            && noted.wanted.xattrs.lists() == xattrs.lists()
+        {
+            // No entry is left out any more, so from now on the lack of one is an edit.
+            noted.made.xattrs = noted.made.xattrs.with_lists(&xattrs.lists()).0;
+        }
         self.xattrs = xattrs;
         self.with_group(group)
     }
@@ -148,7 +157,9 @@ impl Seen {
         if noted & !MODE_BITS == bits && (bits == 0 || noted & MODE_BITS == shown.mode) {
             return self;
         }
-        let agreed = group.map_or(shown.mode, |rights| with_group(shown.mode, rights));
+        // The rights of others may be reduced on this host only, for a group of the list that it lacks.
+        let unreduced = shown.mode & !RIGHTS | self.attributes().mode & RIGHTS;
+        let agreed = group.map_or(shown.mode, |rights| with_group(unreduced, rights));
         let wanted = Attributes { mode: agreed, ..self.attributes() };
         let made = Attributes { mode: shown.mode | bits, ..shown };
         self.unsupported =

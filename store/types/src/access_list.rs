@@ -34,6 +34,15 @@ impl Principal {
         matches!(self, Self::Name(name) if name == NAME_UNKNOWN || name == TOO_LONG)
     }
 
+    /// What a host lacks that cannot translate it, in words that follow "no".
+    #[must_use]
+    pub fn lacked(&self, kind: AccountKind) -> String {
+        match self {
+            Self::Name(name) => format!("{kind} {}", name.escape_debug()),
+            Self::Number(id) => format!("free {kind} number {id}"),
+        }
+    }
+
     fn is_sound(&self) -> bool {
         match self {
             Self::Name(name) => !name.is_empty() && Account::new(name.clone(), 0).is_some(),
@@ -120,6 +129,12 @@ impl<P: Ord> AccessList<P> {
         others.fold(rights, |left, (_, _, rights)| left & rights)
     }
 
+    /// The users or the groups that it names, with their rights.
+    #[must_use]
+    pub fn entries(&self, kind: AccountKind) -> &[(P, u16)] {
+        if kind == AccountKind::User { &self.users } else { &self.groups }
+    }
+
     /// The users and groups that it names.
     pub(crate) fn people(&self) -> impl Iterator<Item = &P> {
         self.users.iter().chain(&self.groups).map(|(who, _)| who)
@@ -192,6 +207,14 @@ impl<P> Default for Lists<P> {
 }
 
 impl<P: Ord> Lists<P> {
+    /// The users and groups that either list names.
+    pub fn named(&self) -> impl Iterator<Item = (AccountKind, &P)> {
+        AccountKind::ALL.into_iter().flat_map(|kind| {
+            let lists = self.access.iter().chain(&self.default);
+            lists.flat_map(move |list| list.entries(kind)).map(move |(who, _)| (kind, who))
+        })
+    }
+
     /// As [`AccessList::called`]. An access list that loses all its users and groups is dropped.
     pub fn called<Q: Ord>(&self, mut call: impl FnMut(AccountKind, &P) -> Option<Q>) -> Lists<Q> {
         let access = self.access.as_ref().and_then(|list| {

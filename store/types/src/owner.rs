@@ -8,6 +8,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::access_list::Principal;
 use crate::short_bytes::ShortBytes;
 
 /// Longest name of a user or group in bytes (`LOGIN_NAME_MAX`, limits.h).
@@ -66,6 +67,21 @@ impl Account {
         str::from_utf8(&self.name).unwrap_or_default()
     }
 
+    /// Whether its name is [`NAME_UNKNOWN`].
+    #[must_use]
+    pub fn is_unnamed(&self) -> bool {
+        *self.name == *NAME_UNKNOWN.as_bytes()
+    }
+
+    /// Its name, or its number if it has none.
+    #[must_use]
+    pub fn principal(&self) -> Principal {
+        match self.name() {
+            "" => Principal::Number(self.id),
+            name => Principal::Name(name.to_owned()),
+        }
+    }
+
     /// The number on the host of the change.
     #[must_use]
     pub fn id(&self) -> u32 {
@@ -80,12 +96,23 @@ impl fmt::Display for Account {
 }
 
 /// Whether an account is a user or a group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum AccountKind {
     /// A user.
     User,
     /// A group.
     Group,
+}
+
+impl AccountKind {
+    /// Both kinds.
+    pub const ALL: [Self; 2] = [Self::User, Self::Group];
+}
+
+impl fmt::Display for AccountKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if *self == Self::User { "user" } else { "group" })
+    }
 }
 
 /// The user and the group of a file.
@@ -105,10 +132,24 @@ impl Owner {
         Some(Self { user: account(ids.uid)?, group: account(ids.gid)? })
     }
 
-    /// Whether it was made by [`Self::unnamed`].
+    /// Whether one of its names is [`NAME_UNKNOWN`].
     #[must_use]
     pub fn is_unnamed(&self) -> bool {
-        *self.user.name == *NAME_UNKNOWN.as_bytes()
+        self.user.is_unnamed() || self.group.is_unnamed()
+    }
+
+    /// Its user or its group.
+    #[must_use]
+    pub fn get(&self, kind: AccountKind) -> &Account {
+        if kind == AccountKind::User { &self.user } else { &self.group }
+    }
+
+    /// Replaces its user or its group.
+    pub fn set(&mut self, kind: AccountKind, account: Account) {
+        match kind {
+            AccountKind::User => self.user = account,
+            AccountKind::Group => self.group = account,
+        }
     }
 
     /// Encoded size in bytes, rounded up.
@@ -131,6 +172,59 @@ pub struct Ids {
     pub uid: u32,
     /// The group.
     pub gid: u32,
+}
+
+impl Ids {
+    /// The user or the group.
+    #[must_use]
+    pub fn get(self, kind: AccountKind) -> u32 {
+        if kind == AccountKind::User { self.uid } else { self.gid }
+    }
+
+    /// Replaces the user or the group.
+    pub fn set(&mut self, kind: AccountKind, id: u32) {
+        match kind {
+            AccountKind::User => self.uid = id,
+            AccountKind::Group => self.gid = id,
+        }
+    }
+}
+
+/// A value of the setting `missing-account`: a user and a group that this host is not meant to have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MissingAccount(String);
+
+impl MissingAccount {
+    /// Whether it is this name or number, or `*`.
+    #[must_use]
+    pub fn covers(&self, who: &Principal) -> bool {
+        self.0 == "*"
+            || match who {
+                Principal::Name(name) => self.0 == *name,
+                Principal::Number(id) => self.0.parse() == Ok(*id),
+            }
+    }
+}
+
+impl std::str::FromStr for MissingAccount {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let is_name = !text.is_empty()
+            && !text.contains([',', '*'])
+            && Account::new(text.to_owned(), 0).is_some();
+        if is_name || text == "*" {
+            return Ok(Self(text.to_owned()));
+        }
+        Err("expected the name of one user or group, a number that has no name, or * for all"
+            .to_owned())
+    }
+}
+
+impl fmt::Display for MissingAccount {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
 }
 
 /// How a node treats owners.
@@ -182,6 +276,23 @@ mod tests {
         assert!(postcard::from_bytes::<Account>(&[1, 0xfc, 1]).is_err(), "a name is UTF-8");
         let bytes = [&[2, 0xff, 0xfe][..], &[1]].concat();
         assert!(postcard::from_bytes::<Account>(&bytes).is_err(), "no text");
+    }
+
+    #[test]
+    fn a_missing_account_is_one_name_one_number_or_all() {
+        let people = [Principal::Name("notes".into()), Principal::Number(997)];
+        for (text, covered) in [
+            ("notes", [true, false]),
+            ("997", [false, true]),
+            ("*", [true; 2]),
+            ("note", [false; 2]),
+        ] {
+            let declared: MissingAccount = text.parse().unwrap();
+            assert_eq!(people.each_ref().map(|who| declared.covers(who)), covered, "{text}");
+        }
+        for text in ["", "a,b", "a:b", "www*", "a\nb"] {
+            assert!(text.parse::<MissingAccount>().is_err(), "{text:?}");
+        }
     }
 
     #[test]

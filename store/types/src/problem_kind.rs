@@ -38,6 +38,8 @@ problem_kinds! {
     Cloned = "cloned",
     /// The node came back without its state, and does not vote yet.
     Rejoining = "rejoining",
+    /// The node does not have the state of the cluster yet, so it cannot tell what its host lacks.
+    Joining = "joining",
     /// The folder was removed, moved or unmounted.
     FolderMissing = "folder-missing",
     /// The state directory was moved, or other users can access it.
@@ -72,6 +74,8 @@ problem_kinds! {
     Corrupt = "corrupt",
     /// An ACL is too long to be replicated.
     LongAcl = "long-acl",
+    /// Files have an owner or an ACL entry whose account the node's host lacks.
+    AccountMissing = "account-missing",
     /// Directories have no inotify watch.
     Unwatched = "unwatched",
     /// The node's clock differs from the others.
@@ -102,6 +106,8 @@ problem_kinds! {
     ServiceFailing = "service-failing",
     /// The node could not run a service that it stands by for.
     StandbyUnfit = "standby-unfit",
+    /// The node is meant to have a service, and neither runs it nor stands by.
+    ServiceMissing = "service-missing",
     /// A service was taken over without the node's last changes.
     ServiceDataLeft = "service-data-left",
     /// A service stops if either of two voters fails.
@@ -122,6 +128,8 @@ problem_kinds! {
     HookInvalid = "hook-invalid",
     /// The hook's runner does not report.
     HookStopped = "hook-stopped",
+    /// The node is meant to have the hook, and lacks it or has not run it since it was replaced.
+    HookMissing = "hook-missing",
     /// The hook's latest run failed.
     HookFailed = "hook-failed",
     /// The hook triggers itself.

@@ -12,7 +12,7 @@ use pickbox_raft::address;
 use pickbox_store::brake::BrakeRule;
 use pickbox_store::breaker::HoldRule;
 use pickbox_store::engine::{ExistingFilesPolicy, FolderRule};
-use pickbox_store::owner::{AccountMapping, OwnerRule};
+use pickbox_store::owner::{AccountMapping, MissingAccount, OwnerRule};
 use pickbox_watch::{HotRules, WatchOptions};
 use rustix::process::{Uid, geteuid};
 
@@ -183,6 +183,11 @@ pub struct DaemonArguments {
     #[argh(switch)]
     keep_owners: bool,
 
+    /// a user and group that this host is not meant to have, so that its files are no problem: a name, a number
+    /// that has no name, or * for all. Can be repeated
+    #[argh(option)]
+    missing_account: Vec<MissingAccount>,
+
     /// time between full scans of the folder, which find changes that raise no event, such as writes through
     /// mmap. For example 15m or 1h; a number alone is seconds, and 0 turns scans off (default 1h)
     #[argh(option, default = "3600", from_str_fn(duration::seconds))]
@@ -287,6 +292,8 @@ pub struct DaemonOptions {
     pub owner_rule: OwnerRule,
     /// Whether users and groups are matched by name or by number.
     pub account_mapping: AccountMapping,
+    /// The accounts that this host is not meant to have.
+    pub missing_accounts: Vec<MissingAccount>,
     /// How the folder is watched.
     pub watch: WatchOptions,
     /// The limit for large files.
@@ -478,6 +485,7 @@ impl DaemonArguments {
             brake_rule: parse_brake(self.hold_overwrites.as_deref())?,
             owner_rule: parse_owners(owners, geteuid())?,
             account_mapping: account_mapping(owners),
+            missing_accounts: self.missing_account,
             watch: watch_options(self.scan_interval, &self.hot)?,
             bulk_rate: self.bulk_rate,
             history_size: self.history_size,

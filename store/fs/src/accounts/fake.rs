@@ -29,14 +29,36 @@ struct State {
     health: ServiceHealth,
     open: VecDeque<AccountQuery>,
     asked: usize,
+    version: Option<u64>,
 }
 
 impl FakeNameService {
     /// A service with these names and numbers.
     #[must_use]
     pub fn new(accounts: &[(&str, u32)]) -> Self {
-        let accounts = accounts.iter().map(|(name, id)| ((*name).to_owned(), *id)).collect();
-        Self(Arc::new(Mutex::new(State { accounts, ..State::default() })))
+        let service = Self::default();
+        service.set_accounts(accounts);
+        service
+    }
+
+    /// A service that says that its accounts never change.
+    #[must_use]
+    pub fn fixed(accounts: &[(&str, u32)]) -> Self {
+        let service = Self::default();
+        service.set_accounts_silently(accounts);
+        service
+    }
+
+    /// Replaces the accounts, as `useradd` does.
+    pub fn set_accounts(&self, accounts: &[(&str, u32)]) {
+        self.set_accounts_silently(accounts);
+        *self.state().version.get_or_insert(0) += 1;
+    }
+
+    /// Replaces the accounts, as a directory server does: only a look-up shows it.
+    pub fn set_accounts_silently(&self, accounts: &[(&str, u32)]) {
+        self.state().accounts =
+            accounts.iter().map(|(name, id)| ((*name).to_owned(), *id)).collect();
     }
 
     /// Changes how it treats queries, also those that it has kept.
@@ -56,6 +78,10 @@ impl FakeNameService {
 }
 
 impl NameService for FakeNameService {
+    fn version(&self) -> Option<u64> {
+        self.state().version
+    }
+
     fn ask(&mut self, query: &AccountQuery) {
         let mut state = self.state();
         state.asked += 1;

@@ -33,7 +33,7 @@ impl Engine {
     }
 
     /// Whether a path is a symlink or leads through one, in the log or on this disk. It can then mean any file.
-    pub(super) fn has_symlink(&self, path: &RelPath) -> Result<bool, Fatal> {
+    pub(in crate::engine) fn has_symlink(&self, path: &RelPath) -> Result<bool, Fatal> {
         let (mut file, mut row) = (Some(FileId::ROOT), Some(LocalId::ROOT));
         for name in path.names() {
             file = file.map_or(Ok(None), |parent| self.index.lookup(parent, &name))?;

@@ -2,8 +2,8 @@
 //! runner. `placed_index` and `/serving` follow from it.
 //!
 //! The answer is no while a file that the log changed up to that entry is [unplaced](crate::engine::inbound::unplaced) or
-//! waits behind a change of this disk, and while the folder is not at its path. A local change on top of the current
-//! version leaves it yes.
+//! waits behind a change of this disk, while owners are being corrected, and while the folder is not at its path. A local
+//! change on top of the current version leaves it yes.
 
 use pickbox_raft::api::Command;
 use pickbox_raft::core::ids::Index as LogIndex;
@@ -130,6 +130,9 @@ impl Engine {
             _ if !progress.can_vouch => Shown::NotYet,
             whole => self.shows_path(goal, whole)?,
         };
+        if shown == Shown::Yes && self.awaited_correction(&goal.below)?.is_some() {
+            return Ok(Shown::NotYet);
+        }
         // The watcher will report a missing folder within seconds, and then the wait is blocked.
         Ok(if shown == Shown::Yes && !self.is_folder_at_its_path() { Shown::NotYet } else { shown })
     }
@@ -228,7 +231,9 @@ impl Engine {
                 return Ok(words);
             }
         }
-        Ok(format!("{} has just started and is catching up", self.name))
+        let correction = self.awaited_correction(&goal.below)?;
+        Ok(correction
+            .unwrap_or_else(|| format!("{} has just started and is catching up", self.name)))
     }
 }
 

@@ -1,5 +1,7 @@
 //! The status of this node: figures, alarms and the changes that wait.
 
+use pickbox_raft::core::members::Members;
+
 use crate::alarm::Alarm;
 use crate::contents::{TransferProgress, TransferSubject};
 use crate::engine::clients::explain::CHECKED_MAX;
@@ -14,6 +16,7 @@ use crate::engine::state::Engine;
 use crate::problem_kind::ProblemKind;
 use crate::transfers::TransferLine;
 use crate::why::Reason;
+use crate::writers::WriterStatus;
 
 /// Waiting changes that STATUS names.
 const NAMED_MAX: usize = 8;
@@ -38,15 +41,14 @@ impl Engine {
     pub(in crate::engine) fn store_status(&mut self) -> Result<StoreStatus, Fatal> {
         self.review_outdated()?;
         let (mut waiting, ignoring) = (self.waiting(NAMED_MAX)?, self.ignore_lines()?);
-        let hook_statuses = self.hook_statuses();
+        let mut hook_statuses = self.hook_statuses();
+        let missing_hooks = self.add_missing_hooks(&mut hook_statuses);
         let holds = self.holds()?;
         let services = self.service_progress()?;
         let mut alarms = self.alarms();
         let history_status = self.history_status()?;
         alarms.extend(self.history_alarms(&history_status));
-        self.report_long_lists(&mut alarms, &mut waiting)?;
-        self.report_lost_refs(&mut alarms, &mut waiting)?;
-        self.report_databases(&mut alarms, &mut waiting)?;
+        self.report_files(&mut alarms, &mut waiting)?;
         let unreleased = self.unreleased()?;
         alarms.extend((!unreleased.is_empty()).then(|| self.unreleased_alarm()));
         alarms.extend(self.set_aside_alarm());
@@ -73,7 +75,7 @@ impl Engine {
             recovered: self.lifecycle.recovered,
             left_out: wide(self.sightings.left_out.len()),
             ignoring,
-            notices: self.appender_notices()?.into_iter().chain(self.database_notices()).collect(),
+            notices: self.notices()?,
             held: wide(self.pending.held_count() + self.pending.awaiting_operator_count()),
             alarms,
             holds,
@@ -95,16 +97,17 @@ impl Engine {
             rotten: self.scrubs.found(),
             scrub: self.scrub_report(),
             hooks: hook_statuses,
+            missing_hooks,
             mirrors: self.mirror_statuses(),
-            writers: crate::writers::WriterStatus::all(
-                self.index.rules(),
-                self.index.locks(),
-                self.index.services(),
-                self.index.snapshots(),
-            ),
+            writers: self.writer_statuses(),
             services,
             mirror_contacts: self.clients.mirrors.contacts(self.clock.now_ms),
         })
+    }
+
+    fn writer_statuses(&self) -> Vec<WriterStatus> {
+        let index = &self.index;
+        WriterStatus::all(index.rules(), index.locks(), index.services(), index.snapshots())
     }
 
     /// The large files under way, with names for their contents and nodes.
@@ -127,16 +130,40 @@ impl Engine {
         Ok(lines)
     }
 
+    /// Advice that does not affect the verdict.
+    fn notices(&self) -> Result<Vec<String>, Fatal> {
+        Ok(self
+            .appender_notices()?
+            .into_iter()
+            .chain(self.database_notices())
+            .chain(self.roster_notice())
+            .collect())
+    }
+
     /// Problems that a person has to solve.
     fn alarms(&self) -> Vec<Alarm> {
         let of_halt = |halt: Halt| Some(Alarm::new(halt.alarm()?, self.halt_line(halt)));
         let others = [
             (ProblemKind::DigestsDiffer, self.digest_trouble()),
+            (ProblemKind::Joining, self.joining_alarm()),
             (ProblemKind::Stuck, self.progress_alarm()),
             (ProblemKind::Corrupt, self.rot_alarm()),
         ];
         let others = others.into_iter().filter_map(|(kind, text)| Some(Alarm::new(kind, text?)));
         self.gates().halts().filter_map(of_halt).chain(others).collect()
+    }
+
+    /// Adds the alarms whose files are named among the waiting ones.
+    fn report_files(
+        &mut self,
+        alarms: &mut Vec<Alarm>,
+        waiting: &mut Vec<String>,
+    ) -> Result<(), Fatal> {
+        self.report_long_lists(alarms, waiting)?;
+        alarms.extend(self.account_alarms());
+        waiting.extend(self.uncorrected_lines()?);
+        self.report_lost_refs(alarms, waiting)?;
+        self.report_databases(alarms, waiting)
     }
 
     fn report_long_lists(
@@ -168,6 +195,15 @@ impl Engine {
             self.name
         );
         Alarm::new(ProblemKind::StillIgnored, text)
+    }
+
+    /// Until a node has applied its own admission, it knows nothing of the hooks and services of the host that it replaces.
+    fn joining_alarm(&self) -> Option<String> {
+        let is_admitted =
+            self.is_live() || self.me == Members::FOUNDER || self.index.members().next_id > self.me;
+        (!is_admitted).then(|| {
+            format!("{} is still loading the state of the cluster: no action is needed", self.name)
+        })
     }
 
     /// The alarm about work that makes no progress. Any user of the host may read alarms, so it names no file.

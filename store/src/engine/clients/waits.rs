@@ -31,6 +31,7 @@ impl Engine {
             (request.reply)(Answer::Busy);
             return Ok(());
         }
+        self.refresh_accounts();
         let number = self.clients.barriers.waits.next_number();
         let until_ms = self.clock.now_ms.saturating_add(timeout_ms);
         let mut wait = PlacementWait::new(request, WaitGoal::new(index, below), until_ms);
@@ -86,6 +87,7 @@ impl Engine {
         index: LogIndex,
         below: &RelPath,
     ) -> Result<PeerResponse, Fatal> {
+        self.refresh_accounts();
         self.hurry_directory_times()?;
         let asked = WaitGoal::new(index, below.clone());
         let mut goal =

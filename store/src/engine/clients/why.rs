@@ -128,8 +128,9 @@ impl Engine {
         let pending: Vec<_> = self
             .pending_at(path)?
             .into_iter()
-            .take(REASONS_MAX)
             .map(Explanation::into_report)
+            .chain(row.map_or(Ok(Vec::new()), |id| self.account_work(id))?)
+            .take(REASONS_MAX)
             .collect();
         for work in &pending {
             if !reasons.contains(&work.reason) {

@@ -478,7 +478,10 @@ impl Engine {
         }
         let obstacle = match self.read_attributes_in(dir, name, stat, known) {
             Ok(read) => {
-                let seen = self.seen(*stat, body, known).with(Some(read.attached));
+                let mut seen = self.seen(*stat, body, known).with(Some(read.attached));
+                if known.is_none() {
+                    self.inherit_at(dir.path(), &mut seen)?;
+                }
                 if !seen.lacks_names() && !read.is_denied {
                     return Ok(seen);
                 }

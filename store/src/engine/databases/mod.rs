@@ -18,7 +18,7 @@ mod fences;
 pub(super) mod late_writes;
 mod pace;
 pub(super) mod placing;
-mod reading;
+pub(super) mod reading;
 mod side_files;
 
 use std::collections::{BTreeMap, BTreeSet};

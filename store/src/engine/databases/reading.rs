@@ -39,7 +39,7 @@ fn is_at_rest(dir: &Dir, database: &OpenDatabase, seen: &Stat) -> bool {
 }
 
 /// The node that wrote the version on which a row is based.
-pub(super) fn author_of_base(row: &Placed) -> Option<NodeId> {
+pub(in crate::engine) fn author_of_base(row: &Placed) -> Option<NodeId> {
     row.base.as_ref()?.version.counters().max_by_key(|it| it.1).map(|(node, _)| node)
 }
 

@@ -8,9 +8,10 @@
 use crate::access_list::{AccessList, Lists, Principal};
 use crate::agreed::level::Level;
 use crate::engine::disk::access_list_scan::{AccessListScan, ScanReason};
+use crate::engine::disk::owners::Owners;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::folder::{AccountUnknown, ReplicatedAttributes, UserAttributes};
+use crate::folder::{AccountUnknown, ReplicatedAttributes, Stat, UserAttributes};
 use crate::placed::{LocalId, Seen};
 use crate::xattr::Xattrs;
 
@@ -22,25 +23,39 @@ impl Engine {
         self.index.level() >= Level::LISTS
     }
 
-    /// Adds the accounts of the agreed lists that this host does not know: somebody who edits a list here cannot have
-    /// removed them.
+    /// Adds the accounts of the agreed lists that this host does not know, or whose entries are not corrected yet:
+    /// somebody who edits a list here cannot have removed them.
     pub(in crate::engine) fn with_unknown(
         &mut self,
         attached: ReplicatedAttributes,
+        stat: &Stat,
         known: Option<&Seen>,
     ) -> ReplicatedAttributes {
         if attached.xattrs.has_long_lists() {
             return attached;
         }
-        let known = known.filter(|_| attached.xattrs.has_lists());
-        let agreed = known.map(|known| known.attributes().xattrs).filter(Xattrs::has_lists);
-        let Some(agreed) = agreed.map(|xattrs| xattrs.lists()) else { return attached };
-        let mut lists = attached.xattrs.lists();
-        let accounts = &mut self.disk.owners.accounts;
+        let Some(known) = known.filter(|it| attached.xattrs.has_lists() || it.xattrs.has_lists())
+        else {
+            return attached;
+        };
+        let Owners { accounts, stand_ins, .. } = &mut self.disk.owners;
+        let (mut lists, agreed) = (attached.xattrs.lists(), known.attributes().xattrs.lists());
+        if lists.access.is_none() && known.stat.same_inode(stat) {
+            lists.access = known.xattrs.lists().access.filter(|list| stand_ins.may_have_lost(list));
+        }
+        if lists == Lists::default() || agreed == Lists::default() {
+            return attached;
+        }
         for (now, agreed) in
             [(&mut lists.access, agreed.access), (&mut lists.default, agreed.default)]
         {
             let (Some(now), Some(agreed)) = (now, agreed) else { continue };
+            *now = stand_ins.as_meant(now, &agreed, accounts);
+            now.add(&agreed, |kind, who| {
+                stand_ins.is_unrecorded(kind, who)
+                    && (known.stat.same_to_ctime(stat)
+                        || !known.xattrs.lists().named().any(|it| it == (kind, who)))
+            });
             let mut is_undecided = false;
             now.add(&agreed, |kind, who| {
                 let id = accounts.id_of(kind, who);

@@ -11,7 +11,7 @@ use crate::owner::{AccountKind, Owner, OwnerRule};
 use crate::placed::Seen;
 
 /// A directory with this bit passes its group on to new entries (inode(7)).
-const SET_GROUP_ID: u16 = 0o2000;
+pub(super) const SET_GROUP_ID: u16 = 0o2000;
 
 impl Engine {
     /// The rights of the owning group that go into the log, if they are not those of the mode. `listed` are its rights

@@ -17,8 +17,7 @@ mod foreign_group;
 mod former_times;
 pub(super) mod long_lists;
 mod looks;
-mod owners;
-
+pub(super) mod owners;
 mod root;
 mod shortage;
 mod space;
@@ -45,9 +44,8 @@ use self::state_dir::StateDir;
 use crate::agreed::level::Level;
 use crate::contents::history::HistoryStore;
 use crate::engine::fatal::Fatal;
-use crate::folder::{Accounts, Dir, Folder};
+use crate::folder::{Dir, Folder};
 use crate::index::Index;
-use crate::owner::OwnerRule;
 use crate::placed::LocalId;
 
 /// The folder, and the store's own directories.
@@ -98,7 +96,7 @@ impl DiskState {
     pub(super) fn new(
         directories: Directories,
         (standing, mark): (Standing, Option<String>),
-        (rule, accounts): (OwnerRule, Accounts),
+        owners: Owners,
         index: &Index,
     ) -> Result<Self, Fatal> {
         let Directories { folder, state, history } = directories;
@@ -114,7 +112,7 @@ impl DiskState {
             former_times: FormerTimes::default(),
             standing,
             mark,
-            owners: Owners::new(rule, accounts),
+            owners,
             unnamed: UnnamedRows::default(),
             long_lists: BTreeSet::new(),
             lists_read: AccessListScan::load(index)?,

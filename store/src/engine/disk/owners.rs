@@ -3,10 +3,29 @@
 //! A row stores the owner in the words of the log, together with the numbers that the file had on the disk at that
 //! time. While the numbers stay the same, the words stay too: the meaning of a name on this host may change, the file
 //! system may have no owners, or the daemon may lack the right to set them, and none of that is an edit. Other numbers
-//! are an edit.
+//! are an edit, unless they stand for the same account.
+//!
+//! The files follow the accounts of the host. The `census` counts the accounts that the rows use, `review` looks them up,
+//! and `correcting` works through the `backlog` of files that have wrong numbers. `stand_ins` keeps a correction from
+//! being taken for an edit, and `reports` tells people and waits.
 
+mod backlog;
+pub(in crate::engine) mod census;
+mod correcting;
+mod inheriting;
+mod reports;
+mod review;
+mod stand_ins;
+mod verdicts;
+
+use std::collections::BTreeMap;
+
+use self::backlog::Backlog;
+use self::census::Census;
+use self::stand_ins::StandIns;
+use self::verdicts::Verdicts;
 use crate::folder::{Accounts, Stat};
-use crate::owner::{Owner, OwnerRule};
+use crate::owner::{AccountKind, Ids, MissingAccount, Owner, OwnerRule};
 use crate::placed::Seen;
 use crate::record::Body;
 
@@ -15,11 +34,33 @@ use crate::record::Body;
 pub(in crate::engine) struct Owners {
     pub(in crate::engine) rule: OwnerRule,
     pub(in crate::engine) accounts: Accounts,
+    /// The accounts that this host is not meant to have.
+    pub(in crate::engine) declared: Vec<MissingAccount>,
+    /// `None` until the rows are counted, and where the numbers of accounts cannot change.
+    census: Option<Census>,
+    verdicts: Verdicts,
+    backlog: Backlog,
+    pub(super) stand_ins: StandIns,
+    /// Whether the file system lets the daemon give files to a number, for those that were tried.
+    givable: BTreeMap<(AccountKind, u32), bool>,
 }
 
 impl Owners {
-    pub(super) fn new(rule: OwnerRule, accounts: Accounts) -> Self {
-        Self { rule, accounts }
+    pub(in crate::engine) fn new(
+        rule: OwnerRule,
+        accounts: Accounts,
+        declared: Vec<MissingAccount>,
+    ) -> Self {
+        Self {
+            rule,
+            accounts,
+            declared,
+            census: None,
+            verdicts: Verdicts::default(),
+            backlog: Backlog::default(),
+            stand_ins: StandIns::default(),
+            givable: BTreeMap::new(),
+        }
     }
 
     /// The row of a file that was examined. It keeps the words for the owner that it had `before`, if the numbers are
@@ -36,8 +77,38 @@ impl Owners {
                 self.accounts.describe(stat.ids()).unwrap_or_else(|_| Owner::unnamed(stat.ids()))
             }
         };
+        let owner = owner.map(|owner| self.with_former_words(owner, stat.ids(), before));
         let xattrs = before.map(|before| before.xattrs.clone()).unwrap_or_default();
         let unsupported = before.and_then(|before| before.unsupported.clone());
         Seen { stat, body, owner, xattrs, unsupported }
+    }
+
+    /// `described`, with the user and the group from `before` for which the numbers still stand. So `chgrp` does not send
+    /// root in place of a missing user.
+    pub(super) fn with_former_words(
+        &self,
+        mut described: Owner,
+        ids: Ids,
+        before: Option<&Seen>,
+    ) -> Owner {
+        let Some(Seen { stat, owner: Some(former), .. }) = before else { return described };
+        if described == *former || !self.accounts.may_change() {
+            return described;
+        }
+        let mut is_edit = false;
+        for kind in AccountKind::ALL {
+            let account = former.get(kind);
+            if account.is_unnamed() {
+                is_edit = true;
+            } else if account.principal() != described.get(kind).principal() {
+                if self.stand_ins.is_same_owner(kind, account, stat.ids().get(kind), ids.get(kind))
+                {
+                    described.set(kind, account.clone());
+                } else {
+                    is_edit = true;
+                }
+            }
+        }
+        if is_edit { described } else { former.clone() }
     }
 }

@@ -42,7 +42,11 @@ impl Engine {
     fn with_names(&mut self, row: &Placed, seen: &Seen) -> Result<Seen, AccountUnknown> {
         let mut named = seen.clone();
         if seen.lacks_owner_names() {
-            named.owner = self.disk.owners.accounts.describe(seen.stat.ids())?;
+            let (owners, ids) = (&mut self.disk.owners, seen.stat.ids());
+            named.owner = owners
+                .accounts
+                .describe(ids)?
+                .map(|it| owners.with_former_words(it, ids, Some(seen)));
         }
         if !seen.xattrs.lacks_names() {
             return Ok(named);

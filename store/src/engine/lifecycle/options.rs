@@ -12,7 +12,7 @@ use crate::engine::disk::folder_identity::FolderRule;
 use crate::engine::disk::state_dir::StateDir;
 use crate::engine::lifecycle::adoption::ExistingFilesPolicy;
 use crate::folder::{Accounts, Folder};
-use crate::owner::OwnerRule;
+use crate::owner::{MissingAccount, OwnerRule};
 
 /// The options of an engine.
 #[derive(Debug)]
@@ -43,6 +43,8 @@ pub struct EngineOptions {
     pub owners: OwnerRule,
     /// The users and groups of this host.
     pub accounts: Accounts,
+    /// The accounts that this host is not meant to have.
+    pub missing_accounts: Vec<MissingAccount>,
     /// The newest level that it can apply: [`crate::agreed::level::NEWEST`], or less to simulate a former version.
     pub newest: Level,
 }

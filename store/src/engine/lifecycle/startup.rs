@@ -20,6 +20,7 @@ use crate::engine::cuts::Cuts;
 use crate::engine::databases::Databases;
 use crate::engine::deletions::Deletions;
 use crate::engine::disk::folder_identity::{self, FolderOptions, FolderOwner, Standing};
+use crate::engine::disk::owners::Owners;
 use crate::engine::disk::{Directories, DiskState};
 use crate::engine::fatal::Fatal;
 use crate::engine::forgetting::Forgetting;
@@ -104,7 +105,7 @@ impl Engine {
         let EngineOptions { me, name, incarnation, folder, state, history, .. } = options;
         let is_founding = founding_mark::exists(&state, options.newest)?;
         let directories = Directories { folder, state, history };
-        let accounts = (options.owners, options.accounts);
+        let owners = Owners::new(options.owners, options.accounts, options.missing_accounts);
         Ok(Self {
             me,
             name,
@@ -113,7 +114,7 @@ impl Engine {
             clock: Clock::default(),
             rows: Rows::new(journal, options.owners),
             pending: Pending::default(),
-            disk: DiskState::new(directories, identity, accounts, &index)?,
+            disk: DiskState::new(directories, identity, owners, &index)?,
             outbound: Outbound::default(),
             deletions: Deletions::new(options.holds, options.brake),
             lost_lists: LostLists::default(),
@@ -143,6 +144,7 @@ impl Engine {
         self.require_current_protocol();
         let (mut before, mut noted) = (BTreeMap::new(), Vec::new());
         self.load_half_set()?;
+        self.load_stand_ins()?;
         for bytes in former {
             let replayed = replay(bytes);
             if replayed.valid_bytes < bytes.len() {

@@ -12,7 +12,7 @@ use crate::engine::state::Engine;
 use crate::folder::{Kind, Stat};
 use crate::name::{DEPTH_MAX, Name, RelPath};
 use crate::observation::Hint;
-use crate::placed::{LocalId, Placed, Tables};
+use crate::placed::{LocalId, Placed, Seen, Tables};
 use crate::record::Body;
 use crate::time::Time;
 
@@ -158,12 +158,17 @@ impl Engine {
             (Some((id, row)), mover) => {
                 if let Some((from, from_row)) = mover {
                     let from_row_base = from_row.base.clone();
-                    let known = from_row.seen.filter(|seen| found.is_only_renamed(seen));
+                    let known = from_row.seen.clone().filter(|seen| found.is_only_renamed(seen));
                     let body = found.body.clone().or(known.and_then(|seen| seen.body));
                     self.left(from, from_row_base.as_ref())?;
-                    return self.replaced(id, row, ObservedEntry { body, ..found });
+                    return self.replaced(
+                        id,
+                        row,
+                        ObservedEntry { body, ..found },
+                        from_row.seen.as_ref(),
+                    );
                 }
-                self.replaced(id, row, found)
+                self.replaced(id, row, found, None)
             }
         }
     }
@@ -238,17 +243,17 @@ impl Engine {
         known: Option<Stat>,
     ) -> bool {
         let known = known.filter(|known| known.same_inode(found));
-        // A mode may have been changed and changed back within one tick of the clock (see `closed`).
-        let is_no_older = |known: Stat| {
-            known.ctime < found.ctime || known.ctime == found.ctime && known.mode == found.mode
-        };
+        // A mode may have been changed and changed back within one tick of the clock (see `closed`), and an owner
+        // corrected.
+        let is_as_found =
+            |it: &Stat| (it.ctime, it.mode, it.ids()) == (found.ctime, found.mode, found.ids());
+        let is_no_older = |known: Stat| known.ctime < found.ctime || is_as_found(&known);
         if known.is_some_and(is_no_older) {
             return false;
         }
-        !self.look(parent, name).is_surely(|now| {
-            now.same_inode(found)
-                && (known.is_none() || (now.ctime, now.mode) == (found.ctime, found.mode))
-        })
+        !self
+            .look(parent, name)
+            .is_surely(|now| now.same_inode(found) && (known.is_none() || is_as_found(now)))
     }
 
     /// Has the watcher look again where its look was too old, unless that can bring nothing new.
@@ -372,9 +377,10 @@ impl Engine {
         found: ObservedEntry,
     ) -> Result<(), Fatal> {
         let id = self.rows.new_id();
-        let seen = Some(self.seen(found.stat, found.body, None).with(found.attached));
+        let mut seen = self.seen(found.stat, found.body, None).with(found.attached);
+        self.inherit_in(parent, &mut seen)?;
         self.remember_data(id, found.data);
-        let row = Placed { parent, name: name.clone(), seen, base: None, hold: None };
+        let row = Placed { parent, name: name.clone(), seen: Some(seen), base: None, hold: None };
         self.set_row(id, Some(&row))?;
         self.found_again(id, &found.stat)?;
         self.settle(id)?;
@@ -415,12 +421,13 @@ impl Engine {
     }
 
     /// Takes in another inode at the name of a row: the name keeps its file (trap T8: an editor saves by replacing the
-    /// file).
+    /// file). `mover` is what was seen of the inode at its former name.
     fn replaced(
         &mut self,
         id: LocalId,
         mut row: Placed,
         found: ObservedEntry,
+        mover: Option<&Seen>,
     ) -> Result<(), Fatal> {
         let was_directory = was_directory(&row);
         if was_directory {
@@ -428,7 +435,10 @@ impl Engine {
             self.directory_edited(id);
             self.note_vacancy(&row)?;
         }
-        let seen = self.seen(found.stat, found.body, row.seen.as_ref());
+        let mut seen = self.seen(found.stat, found.body, row.seen.as_ref());
+        if let Some(mover) = mover {
+            self.inherit_from_inode(&mut seen, mover);
+        }
         row.seen = Some(seen.with(found.attached));
         self.pending.end_missing(id);
         self.remember_data(id, found.data);

@@ -137,7 +137,7 @@ impl Engine {
             self.sightings.early_reads.insert(now, attached);
             return Err(AttributesUnknown::Changed);
         }
-        let attached = self.with_unknown(attached, known);
+        let attached = self.with_unknown(attached, stat, known);
         Ok(ReadAttributes { attached, is_denied: found.is_denied, left_out: found.left_out })
     }
 

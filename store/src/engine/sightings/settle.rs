@@ -54,6 +54,7 @@ impl Engine {
         }
         self.note_long_lists(id, &row);
         self.adopt_half_set(id, &mut row)?;
+        self.adopt_stand_ins(id, &mut row)?;
         self.adopt_known_version(id, &mut row)?;
         self.hide_known_rot(id, &mut row)?;
         self.adopt_written_version(id, &mut row)?;

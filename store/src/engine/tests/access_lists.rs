@@ -17,11 +17,11 @@ use crate::folder::{Folder, ServiceHealth};
 use crate::name::Name;
 use crate::placed::LocalId;
 
-const ACCESS: &str = "system.posix_acl_access";
-const DEFAULT: &str = "system.posix_acl_default";
+pub(super) const ACCESS: &str = "system.posix_acl_access";
+pub(super) const DEFAULT: &str = "system.posix_acl_default";
 
 /// A list as `setfacl` hands it to the kernel: this user, and the mode that goes with it.
-fn list(mode: u32, mask: u8, (user, rights): (u32, u8)) -> Vec<u8> {
+pub(super) fn list(mode: u32, mask: u8, (user, rights): (u32, u8)) -> Vec<u8> {
     let entry = |tag: u8, rights: u8, who: u32| {
         [vec![tag, 0, rights & 7, 0], who.to_le_bytes().to_vec()].concat()
     };
@@ -74,20 +74,20 @@ impl Fleet {
         assert!(matches!(self.raise(0), Answer::Committed(_)));
     }
 
-    fn set_list(&mut self, at: usize, path: &str, which: &str, list: &[u8]) {
+    pub(super) fn set_list(&mut self, at: usize, path: &str, which: &str, list: &[u8]) {
         setxattr(self.hosts[at].path(path), which, list, XattrFlags::empty()).unwrap();
         self.look(at);
         self.settle();
     }
 
-    fn lists(&self, at: usize, path: &str) -> Lists<u32> {
+    pub(super) fn lists(&self, at: usize, path: &str) -> Lists<u32> {
         let folder = Folder::open(&self.hosts[at].path("")).unwrap();
         let name = Name::new(path).unwrap();
         folder.root().user_attributes(&name, &folder.root().stat(&name).unwrap()).unwrap().0.lists
     }
 
     /// Whom the list of a thing names, and the mode that is shown for it.
-    fn rights(&self, at: usize, path: &str) -> (Vec<(u32, u16)>, u32) {
+    pub(super) fn rights(&self, at: usize, path: &str) -> (Vec<(u32, u16)>, u32) {
         let mode = self.hosts[at].path(path).metadata().unwrap().mode() & 0o7777;
         (self.lists(at, path).access.map_or_else(Vec::new, |list| list.users), mode)
     }

@@ -311,6 +311,7 @@ impl Fleet {
             existing_files: host.existing_files,
             owners: host.owner_rule,
             accounts: Accounts::of_host(crate::owner::AccountMapping::ByName),
+            missing_accounts: Vec::new(),
             newest: host.newest,
         };
         let mut engine = Engine::open(options, index)?;

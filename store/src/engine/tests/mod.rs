@@ -2,6 +2,7 @@
 //! drives step by step: no thread, no clock, no socket.
 
 mod access_lists;
+mod accounts;
 mod backups;
 mod barriers;
 mod changes;

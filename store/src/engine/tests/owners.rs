@@ -11,7 +11,7 @@ use crate::owner::OwnerRule;
 use crate::owner::OwnerRule::{Keep, Own};
 
 /// Hosts by these rules; the first two call alice 1000 and 2000. `None` without root.
-fn fleet(rules: &[OwnerRule]) -> Option<Fleet> {
+pub(super) fn fleet(rules: &[OwnerRule]) -> Option<Fleet> {
     if !rustix::process::geteuid().is_root() {
         println!("skipped: giving files away needs root");
         return None;
@@ -57,17 +57,17 @@ impl Fleet {
         self.hosts[at].engine().store_status().unwrap().waiting.join("\n")
     }
 
-    fn owner(&self, at: usize, path: &str) -> (u32, u32) {
+    pub(super) fn owner(&self, at: usize, path: &str) -> (u32, u32) {
         let meta = self.hosts[at].path(path).symlink_metadata().unwrap();
         (meta.uid(), meta.gid())
     }
 
-    fn owners(&self, path: &str) -> Vec<(u32, u32)> {
+    pub(super) fn owners(&self, path: &str) -> Vec<(u32, u32)> {
         (0..self.hosts.len()).map(|at| self.owner(at, path)).collect()
     }
 
     /// Gives a file to others on one host, and lets everybody see it.
-    fn give_away(&mut self, at: usize, path: &str, owner: (u32, u32)) {
+    pub(super) fn give_away(&mut self, at: usize, path: &str, owner: (u32, u32)) {
         lchown(self.hosts[at].path(path), Some(owner.0), Some(owner.1)).unwrap();
         self.look(at);
         self.settle();
@@ -191,20 +191,17 @@ fn a_node_that_keeps_no_owners_leaves_those_of_others_alone() {
 #[test]
 fn an_account_that_comes_later_is_no_edit() {
     let Some(mut fleet) = fleet(&[Keep, Keep]) else { return };
-    fleet.hosts[1].accounts = Some(Vec::new());
-    fleet.hosts[1].engine().disk.owners.accounts = Accounts::fake(&[]);
+    let service = fleet.name_service(1, ServiceHealth::Up);
+    service.set_accounts(&[]);
     share(&mut fleet, 0, "f", "one");
     fleet.give_away(0, "f", (1000, 50));
     assert_eq!(fleet.owner(1, "f"), (1000, 50), "by number: nobody is called alice");
     let before = fleet.log_len();
-    let now = vec![("alice".to_owned(), 3000), ("carol".to_owned(), 1000)];
-    fleet.hosts[1].accounts = Some(now);
-    fleet.hosts[1].engine().disk.owners.accounts =
-        Accounts::fake(&[("alice", 3000), ("carol", 1000)]);
+    service.set_accounts(&[("alice", 3000), ("carol", 1000)]);
     fs::File::open(fleet.hosts[1].path("f")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
     fleet.look(1);
     fleet.settle();
-    assert_eq!(fleet.owners("f"), [(1000, 50); 2], "alice's still");
+    assert_eq!(fleet.owners("f"), [(1000, 50), (3000, 50)], "alice's still");
     fleet.assert_quiet();
     assert_eq!(fleet.log_len(), before + 1, "the time, and nothing else");
     share(&mut fleet, 0, "f", "two");

@@ -21,7 +21,7 @@ fn wait(fleet: &mut Fleet, at: usize, below: &str) -> Option<Answer> {
     answer
 }
 
-fn is_placed(fleet: &mut Fleet, below: &str) -> bool {
+pub(super) fn is_placed(fleet: &mut Fleet, below: &str) -> bool {
     let [here, there] = [0, 1].map(|at| matches!(wait(fleet, at, below), Some(Answer::Placed(_))));
     assert_eq!(here, there, "{below}");
     here

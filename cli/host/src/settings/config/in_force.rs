@@ -76,6 +76,10 @@ pub(super) fn settings(options: &DaemonOptions) -> Vec<(&'static str, Option<Val
         ("hold-deletes", Some(text(&hold_deletes(options.hold_rule)))),
         ("hold-overwrites", Some(text(&options.brake_rule))),
         ("owners", Some(text(&options.owners().word()))),
+        (
+            "missing-account",
+            Some(Value::Array(options.missing_accounts.iter().map(text).collect())),
+        ),
         ("scan-interval", seconds(watch.scan_every)),
         ("hot", Some(Value::Array(watch.hot.text().iter().map(text).collect()))),
         ("bulk-rate", Some(text(&options.bulk_rate))),

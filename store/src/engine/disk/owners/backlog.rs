@@ -1,0 +1,103 @@
+//! The rows whose owners or ACLs are still to be corrected.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rustix::io::Errno;
+
+use crate::placed::LocalId;
+use crate::time::Time;
+
+/// Least time between two attempts for a row. Each row that waits adds a millisecond, which bounds the load.
+const RETRY_MS: u64 = 1_000;
+
+/// Why a row is tried again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Delay {
+    /// The file is being changed, or a look-up has no answer.
+    Busy,
+    /// The file is right since this change time, and the row is older.
+    Unseen(Time),
+    /// The file system refuses the correction.
+    Failed(Errno),
+}
+
+/// The corrections that are under way.
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    /// The last row that the search for wrong ones has passed; `None` if there is no search.
+    searched: Option<LocalId>,
+    due: BTreeSet<LocalId>,
+    delayed: BTreeMap<LocalId, Delay>,
+    /// The delayed rows that this round has still to try.
+    retries: Vec<LocalId>,
+    next_round_ms: u64,
+}
+
+impl Backlog {
+    pub(super) fn searched(&self) -> Option<LocalId> {
+        self.searched
+    }
+
+    /// Lets the search go on after a row, or ends it.
+    pub(super) fn search_after(&mut self, last: Option<LocalId>) {
+        self.searched = last;
+    }
+
+    pub(super) fn insert(&mut self, id: LocalId) {
+        if !matches!(self.delayed.get(&id), Some(Delay::Busy | Delay::Failed(_))) {
+            self.due.insert(id);
+        }
+    }
+
+    /// The change time of a correction that a row has not shown at the last attempt.
+    pub(super) fn unseen_since(&self, id: LocalId) -> Option<Time> {
+        if let Some(Delay::Unseen(ctime)) = self.delayed.get(&id) { Some(*ctime) } else { None }
+    }
+
+    pub(super) fn has_due(&self) -> bool {
+        !self.due.is_empty()
+    }
+
+    /// The next row to correct.
+    pub(super) fn next(&mut self, now_ms: u64) -> Option<LocalId> {
+        if self.retries.is_empty() && now_ms >= self.next_round_ms {
+            self.retries.extend(self.delayed.keys());
+            self.next_round_ms = now_ms + RETRY_MS + u64::try_from(self.retries.len()).unwrap_or(0);
+        }
+        self.due.pop_first().or_else(|| self.retries.pop())
+    }
+
+    /// Takes the result of an attempt.
+    pub(super) fn tried(&mut self, id: LocalId, delay: Option<Delay>) {
+        self.due.remove(&id);
+        match delay {
+            Some(delay) => self.delayed.insert(id, delay),
+            None => self.delayed.remove(&id),
+        };
+    }
+
+    /// The rows that were tried, and whose files are still wrong.
+    pub(super) fn uncorrected(&self) -> impl Iterator<Item = (LocalId, Delay)> {
+        self.delayed
+            .iter()
+            .map(|(id, delay)| (*id, *delay))
+            .filter(|(_, delay)| !matches!(delay, Delay::Unseen(_)))
+    }
+
+    /// Whether some rows have not had their first attempt.
+    pub(super) fn has_untried(&self) -> bool {
+        self.searched.is_some() || self.has_due()
+    }
+
+    pub(super) fn has_work(&self) -> bool {
+        self.has_untried() || !self.retries.is_empty()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        !self.has_untried() && self.delayed.is_empty()
+    }
+
+    pub(super) fn deadline(&self) -> Option<u64> {
+        (!self.delayed.is_empty()).then_some(self.next_round_ms)
+    }
+}

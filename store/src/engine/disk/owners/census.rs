@@ -1,0 +1,113 @@
+//! Counts the rows by the accounts that they use. A change of the host's accounts is compared with these few counts, not
+//! with every file.
+
+use std::collections::BTreeMap;
+
+use pickbox_raft::core::ids::NodeId;
+
+use crate::access_list::Principal;
+use crate::engine::databases::reading::author_of_base;
+use crate::owner::{Account, AccountKind, OwnerRule};
+use crate::placed::{Placed, Seen};
+
+/// One way in which files use an account of the log.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum AccountUse {
+    /// It owns them, and has the number `held` on this disk.
+    Owner { kind: AccountKind, account: Account, held: u32 },
+    /// Their ACLs name it.
+    Listed { kind: AccountKind, who: Principal },
+}
+
+impl AccountUse {
+    pub(super) fn account(&self) -> (AccountKind, Principal) {
+        match self {
+            Self::Owner { kind, account, .. } => (*kind, account.principal()),
+            Self::Listed { kind, who } => (*kind, who.clone()),
+        }
+    }
+}
+
+/// How many rows have each use.
+#[derive(Clone, Debug)]
+pub(in crate::engine) struct Census {
+    rule: OwnerRule,
+    me: NodeId,
+    counts: BTreeMap<AccountUse, u64>,
+}
+
+impl Census {
+    pub(in crate::engine) fn new(rule: OwnerRule, me: NodeId) -> Self {
+        Self { rule, me, counts: BTreeMap::new() }
+    }
+
+    /// The uses of a row, each once. Root's files have none.
+    pub(super) fn uses(&self, row: &Placed) -> Vec<AccountUse> {
+        let Some(seen) = &row.seen else { return Vec::new() };
+        let mut uses: Vec<_> = AccountKind::ALL
+            .into_iter()
+            .filter_map(|kind| self.owner_use(kind, row, seen))
+            .collect();
+        if seen.xattrs.has_lists() || !seen.is_whole() {
+            let lists = seen.attributes().xattrs.lists();
+            let named = lists.named().filter(|(_, who)| !who.is_placeholder());
+            uses.extend(named.map(|(kind, who)| AccountUse::Listed { kind, who: who.clone() }));
+            uses.sort();
+            uses.dedup();
+        }
+        if row.is_displaced() { Vec::new() } else { uses }
+    }
+
+    fn owner_use(&self, kind: AccountKind, row: &Placed, seen: &Seen) -> Option<AccountUse> {
+        let (account, held) = (seen.owner.as_ref()?.get(kind), seen.stat.ids().get(kind));
+        // A bare number that a program of this host chose means here whatever the host makes of it.
+        let is_local = || {
+            account.name().is_empty() && author_of_base(row).is_none_or(|author| author == self.me)
+        };
+        if self.rule == OwnerRule::Own
+            || account.is_unnamed()
+            || held == account.id() && (held == 0 || is_local())
+        {
+            return None;
+        }
+        Some(AccountUse::Owner { kind, account: account.clone(), held })
+    }
+
+    pub(in crate::engine) fn count_row(&mut self, row: &Placed) {
+        for used in self.uses(row) {
+            self.add(used);
+        }
+    }
+
+    /// Adds the counts of other rows.
+    pub(in crate::engine) fn merge(&mut self, other: Self) {
+        for (used, count) in other.counts {
+            *self.counts.entry(used).or_default() += count;
+        }
+    }
+
+    /// Returns whether it is the first.
+    pub(super) fn add(&mut self, used: AccountUse) -> bool {
+        let count = self.counts.entry(used).or_default();
+        *count += 1;
+        *count == 1
+    }
+
+    /// Returns whether it was the last.
+    pub(super) fn remove(&mut self, used: &AccountUse) -> bool {
+        debug_assert!(self.count(used) > 0, "{used:?} was not counted");
+        if let Some(count @ 2..) = self.counts.get_mut(used) {
+            *count -= 1;
+            return false;
+        }
+        self.counts.remove(used).is_some()
+    }
+
+    pub(super) fn count(&self, used: &AccountUse) -> u64 {
+        self.counts.get(used).copied().unwrap_or(0)
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = &AccountUse> {
+        self.counts.keys()
+    }
+}

@@ -1,0 +1,189 @@
+//! What `status`, `fsck`, `why` and `wait` say about missing accounts and unfinished corrections.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pickbox_raft::terminal::{shell_path, shell_word};
+
+use super::Owners;
+use super::backlog::Delay;
+use super::census::AccountUse;
+use super::verdicts::Verdict;
+use crate::access_list::Principal;
+use crate::alarm::Alarm;
+use crate::engine::fatal::Fatal;
+use crate::engine::gates::Activity;
+use crate::engine::state::Engine;
+use crate::name::RelPath;
+use crate::placed::LocalId;
+use crate::problem_kind::ProblemKind;
+use crate::why::{PendingWork, Reason, errno_words};
+
+/// Accounts, and files, that a report names.
+const NAMED_MAX: usize = 6;
+/// Uncorrected files that are compared with the path of a wait. With more, every path waits.
+const CHECKED_MAX: usize = 256;
+/// The time within which `why` says that a correction is tried.
+const NEXT_STEP_MS: u64 = 1_000;
+
+fn bare(who: &Principal) -> String {
+    match who {
+        Principal::Name(name) => name.clone(),
+        Principal::Number(id) => id.to_string(),
+    }
+}
+
+/// What becomes of a use while its account is missing.
+fn effect(used: &AccountUse) -> String {
+    match used {
+        AccountUse::Owner { held: 0, .. } => "given to root".to_owned(),
+        AccountUse::Owner { held, .. } => format!("kept as number {held}"),
+        AccountUse::Listed { .. } => "with an ACL entry for it".to_owned(),
+    }
+}
+
+impl Owners {
+    fn is_problem(&self, used: &AccountUse, verdict: Verdict) -> bool {
+        verdict.local.is_missing && !self.declared.iter().any(|it| it.covers(&used.account().1))
+    }
+}
+
+impl Engine {
+    /// The problems with accounts. Any user of the host may read them, so they name no file.
+    pub(in crate::engine) fn account_alarms(&mut self) -> Vec<Alarm> {
+        self.review_accounts();
+        let (backlog, node) = (&self.disk.owners.backlog, &self.name);
+        let mut alarms = Vec::from_iter(self.missing_accounts_alarm());
+        if backlog.uncorrected().any(|(_, delay)| matches!(delay, Delay::Failed(_))) {
+            let text = format!(
+                "the owners or ACLs of some files on {node} cannot be corrected: run `pickbox status` there; its \
+                 `waiting` lines show the paths and what to do"
+            );
+            alarms.push(Alarm::new(ProblemKind::Stuck, text));
+        } else if alarms.is_empty()
+            && (backlog.has_untried() || backlog.uncorrected().next().is_some())
+        {
+            let text = format!(
+                "the accounts of {node} have changed, and the owners and ACLs of its files are still being corrected"
+            );
+            alarms.push(Alarm::new(ProblemKind::AccountMissing, text));
+        }
+        alarms
+    }
+
+    fn missing_accounts_alarm(&self) -> Option<Alarm> {
+        let owners = &self.disk.owners;
+        let mut missing: BTreeMap<_, BTreeMap<String, u64>> = BTreeMap::new();
+        for (used, _) in owners.verdicts.all().filter(|(used, it)| owners.is_problem(used, **it)) {
+            let (kind, who) = used.account();
+            *missing.entry((who, kind)).or_default().entry(effect(used)).or_default() +=
+                owners.census.as_ref()?.count(used);
+        }
+        if missing.is_empty() {
+            return None;
+        }
+        let mut parts = Vec::new();
+        for ((who, kind), effects) in missing.iter().take(NAMED_MAX) {
+            let words = |(effect, count): (&String, &u64)| {
+                format!("{count} {} {effect}", if *count == 1 { "file" } else { "files" })
+            };
+            let effects: Vec<_> = effects.iter().map(words).collect();
+            parts.push(format!("no {} ({})", who.lacked(*kind), effects.join(", ")));
+        }
+        if missing.len() > NAMED_MAX {
+            parts.push(format!("and lacks {} more", missing.len() - NAMED_MAX));
+        }
+        let advice =
+            self.account_advice(&missing.keys().take(NAMED_MAX).map(|(who, _)| who).collect());
+        Some(Alarm::new(
+            ProblemKind::AccountMissing,
+            format!("{} has {}: {advice}", self.name, parts.join(", ")),
+        ))
+    }
+
+    fn account_advice(&self, missing: &BTreeSet<&Principal>) -> String {
+        let cure = if missing.iter().any(|who| matches!(who, Principal::Name(_))) {
+            "create the account there, and it gets its files"
+        } else {
+            "give the files to an account with a name, or use --owners numeric for containers"
+        };
+        let flags: Vec<_> = missing
+            .iter()
+            .map(|who| format!("--missing-account {}", shell_word(bare(who))))
+            .collect();
+        format!(
+            "{cure}. If it is meant to be missing, add it to the setting missing-account: run `pickbox setup {} {}` on {}, \
+             or pass that flag to pickboxd",
+            self.disk.folder.path().map_or("FOLDER".to_owned(), shell_path),
+            flags.join(" "),
+            self.name
+        )
+    }
+
+    fn uncorrected_line(&self, id: LocalId, delay: Delay) -> Result<String, Fatal> {
+        let why = match delay {
+            Delay::Failed(errno) => format!("cannot be corrected: {}", errno_words(errno)),
+            Delay::Busy | Delay::Unseen(_) => "is not corrected yet".to_owned(),
+        };
+        Ok(format!("{}: its owner or ACL {why}", self.shown_path(id)?))
+    }
+
+    /// The lines of STATUS about files whose correction has to be repeated.
+    pub(in crate::engine) fn uncorrected_lines(&self) -> Result<Vec<String>, Fatal> {
+        let rows = self.disk.owners.backlog.uncorrected().take(NAMED_MAX);
+        rows.map(|(id, delay)| self.uncorrected_line(id, delay)).collect()
+    }
+
+    /// Why programs cannot rely on the owners at, above and below a path yet. A missing account is no such reason.
+    pub(in crate::engine) fn awaited_correction(
+        &self,
+        path: &RelPath,
+    ) -> Result<Option<String>, Fatal> {
+        let (Owners { backlog, verdicts, .. }, node) = (&self.disk.owners, &self.name);
+        if verdicts.delays_waits(self.clock.now_ms) {
+            return Ok(Some(format!("{node} is looking up the accounts of its files")));
+        }
+        if backlog.has_untried() {
+            let halt = self.gates().check(Activity::Place).err();
+            let cause = halt.map(|it| format!(", because {}", it.cause())).unwrap_or_default();
+            return Ok(Some(format!(
+                "{node} has not corrected the owners of its files yet{cause}"
+            )));
+        }
+        for (count, (id, delay)) in backlog.uncorrected().enumerate() {
+            if count == CHECKED_MAX
+                || self.shown_path(id)?.overlaps(path)
+                || self.has_symlink(path)?
+            {
+                return Ok(Some(format!("on {node}, {}", self.uncorrected_line(id, delay)?)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// What `why` says about the accounts of a row.
+    pub(in crate::engine) fn account_work(&self, id: LocalId) -> Result<Vec<PendingWork>, Fatal> {
+        let (owners, mut work) = (&self.disk.owners, Vec::new());
+        for used in self.row(id)?.iter().flat_map(|row| owners.uses(row)) {
+            let (kind, who) = used.account();
+            let (text, action) = match owners.verdicts.get(&used) {
+                Some(verdict) if verdict.is_wrong => (
+                    format!("it is not corrected yet for the {kind} {}", bare(&who).escape_debug()),
+                    None,
+                ),
+                Some(verdict) if owners.is_problem(&used, verdict) => (
+                    format!("{} has no {} (a file {})", self.name, who.lacked(kind), effect(&used)),
+                    Some(self.account_advice(&BTreeSet::from([&who]))),
+                ),
+                _ => continue,
+            };
+            let next_step_ms = action.is_none().then_some(NEXT_STEP_MS);
+            work.push(PendingWork {
+                reason: Reason::Content(text.clone()),
+                text,
+                next_step_ms,
+                action,
+            });
+        }
+        Ok(work)
+    }
+}

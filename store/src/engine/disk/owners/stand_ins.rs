@@ -1,0 +1,264 @@
+//! Which numbers on this disk stand for which accounts of the log, where the rows cannot tell.
+//!
+//! A row lags behind its file during a correction, may be ahead of it after a power cut, and has no numbers for its ACL.
+//! So a correction is noted durably before it begins, and the note is dropped only when files and rows are synced.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::census::{AccountUse, Census};
+use crate::access_list::{AccessList, Principal};
+use crate::engine::databases::background::Background;
+use crate::engine::disk::state_file::{self, Survives};
+use crate::folder::{AccountUnknown, Accounts, Dir, FolderError};
+use crate::owner::{Account, AccountKind};
+
+/// The file in the state directory that holds [`Notes`].
+const FILE: &str = "stand-ins";
+
+/// A correction of the number of an owner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Renumbering {
+    pub(super) from: u32,
+    pub(super) to: u32,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Notes {
+    /// The corrections of owners that are under way.
+    owners: BTreeMap<(AccountKind, Account), BTreeSet<Renumbering>>,
+    /// The numbers that the ACL entries for an account may have; `None` for entries that are left out.
+    listed: BTreeMap<(AccountKind, Principal), BTreeSet<Option<u32>>>,
+}
+
+/// The notes, in memory and on the disk.
+#[derive(Debug, Default)]
+pub(in crate::engine) struct StandIns {
+    current: Notes,
+    /// What the next run needs: `current`, and the corrections that are not synced yet.
+    durable: Notes,
+    is_unsaved: bool,
+    /// Accounts of ACLs from before 0.5.0, which did not note the entries that it left out.
+    unrecorded: BTreeSet<(AccountKind, Principal)>,
+    /// Whether a power cut may have undone corrections that the rows show.
+    may_be_undone: bool,
+    /// Says whether the finished corrections have reached the disk.
+    sync: Option<Background<bool>>,
+}
+
+impl StandIns {
+    pub(super) fn load(state: &Dir, had_power_cut: bool) -> Result<Self, FolderError> {
+        let notes: Notes = state_file::load(state, FILE)?.unwrap_or_default();
+        let has_corrections =
+            !notes.owners.is_empty() || notes.listed.values().any(|it| it.len() > 1);
+        let may_be_undone = had_power_cut && has_corrections;
+        Ok(Self { current: notes.clone(), durable: notes, may_be_undone, ..Self::default() })
+    }
+
+    /// Compares the notes with the accounts that the rows use at the start.
+    pub(super) fn resume(&mut self, census: &Census) {
+        let listed = census.all().filter(|used| matches!(used, AccountUse::Listed { .. }));
+        self.unrecorded = listed.map(AccountUse::account).collect();
+        self.current.listed.retain(|account, _| self.unrecorded.remove(account));
+    }
+
+    /// Whether a file of this account still belongs to it after its number has changed so.
+    pub(super) fn is_same_owner(
+        &self,
+        kind: AccountKind,
+        account: &Account,
+        before: u32,
+        now: u32,
+    ) -> bool {
+        let all = || self.current.owners.get(&(kind, account.clone())).into_iter().flatten();
+        before == now
+            || all().any(|it| it.from == before) && all().any(|it| it.to == now)
+            || self.may_be_undone && all().any(|it| it.from == now)
+    }
+
+    /// Whether the files of a use may have other numbers than their rows.
+    pub(super) fn is_renumbered(&self, used: &AccountUse) -> bool {
+        matches!(used, AccountUse::Owner { kind, account, .. } if self.current.owners.contains_key(&(*kind, account.clone())))
+    }
+
+    pub(super) fn has_renumberings(&self) -> bool {
+        !self.current.owners.is_empty()
+    }
+
+    pub(super) fn note_owner(&mut self, kind: AccountKind, account: &Account, change: Renumbering) {
+        let add = |notes: &mut Notes| {
+            notes.owners.entry((kind, account.clone())).or_default().insert(change)
+        };
+        add(&mut self.current);
+        self.is_unsaved |= add(&mut self.durable);
+    }
+
+    /// Notes the number that new ACL entries for an account get, and returns whether earlier ones must be corrected. Those
+    /// of a missing account keep their number while it is free.
+    pub(super) fn note_listed(
+        &mut self,
+        kind: AccountKind,
+        who: &Principal,
+        accounts: &mut Accounts,
+    ) -> Result<bool, AccountUnknown> {
+        let (key, id) = ((kind, who.clone()), accounts.id_of(kind, who)?);
+        if id.is_some() && self.unrecorded.contains(&key) {
+            return Ok(true);
+        }
+        self.unrecorded.remove(&key);
+        self.is_unsaved |= self.durable.listed.entry(key.clone()).or_default().insert(id);
+        let numbers = self.current.listed.entry(key).or_default();
+        numbers.insert(id);
+        if id.is_some() {
+            return Ok(numbers.len() > 1);
+        }
+        for former in numbers.iter().flatten() {
+            if accounts.id_of(kind, &Principal::Number(*former))?.is_none() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// The numbers other than the right one that the ACL entries for an account may have.
+    fn outdated(
+        &self,
+        kind: AccountKind,
+        who: &Principal,
+        accounts: &mut Accounts,
+    ) -> Vec<Option<u32>> {
+        let Some(numbers) = self.current.listed.get(&(kind, who.clone())) else {
+            return Vec::new();
+        };
+        let Ok(id) = accounts.id_of(kind, who) else { return Vec::new() };
+        numbers.iter().copied().filter(|number| *number != id).collect()
+    }
+
+    /// A list as it was `read` from the disk, with the entries of `agreed` that await their correction.
+    pub(in crate::engine) fn as_meant(
+        &self,
+        read: &AccessList<Principal>,
+        agreed: &AccessList<Principal>,
+        accounts: &mut Accounts,
+    ) -> AccessList<Principal> {
+        let mut aliases = BTreeMap::new();
+        for kind in AccountKind::ALL {
+            for (who, _) in agreed.entries(kind) {
+                for number in self.outdated(kind, who, accounts).into_iter().flatten() {
+                    let Ok(alias) = accounts.principal(kind, number) else { continue };
+                    // The account that has the number now may have an entry of its own.
+                    let is_own = |entry: &(Principal, u16)| {
+                        entry.0 == alias && read.entries(kind).contains(entry)
+                    };
+                    if !alias.is_placeholder() && !agreed.entries(kind).iter().any(is_own) {
+                        aliases.insert((kind, alias), who);
+                    }
+                }
+            }
+        }
+        let mut meant = read.called(|kind, who| {
+            Some(aliases.get(&(kind, who.clone())).copied().unwrap_or(who).clone())
+        });
+        meant.add(agreed, |kind, who| !self.outdated(kind, who, accounts).is_empty());
+        meant
+    }
+
+    /// Whether a power cut may have undone the correction that gave a file this list.
+    pub(in crate::engine) fn may_have_lost(&self, list: &AccessList<Principal>) -> bool {
+        let is_kept = |kind, who: &Principal| {
+            self.current
+                .listed
+                .get(&(kind, who.clone()))
+                .is_none_or(|numbers| !numbers.contains(&None))
+        };
+        self.may_be_undone
+            && list.names_any()
+            && !AccountKind::ALL
+                .into_iter()
+                .any(|kind| list.entries(kind).iter().any(|(who, _)| is_kept(kind, who)))
+    }
+
+    /// Whether it is unknown if the entries for an account were left out.
+    pub(in crate::engine) fn is_unrecorded(&self, kind: AccountKind, who: &Principal) -> bool {
+        self.unrecorded.contains(&(kind, who.clone()))
+    }
+
+    /// All ACL entries for an account have this number now.
+    pub(super) fn end_listed(&mut self, account: (AccountKind, Principal), id: Option<u32>) {
+        self.unrecorded.remove(&account);
+        self.current.listed.insert(account, BTreeSet::from([id]));
+    }
+
+    /// All corrections are made. Their notes leave the disk when `sync` has succeeded.
+    pub(super) fn end(&mut self, sync: Background<bool>) {
+        self.current.owners.clear();
+        (self.may_be_undone, self.sync) = (false, Some(sync));
+    }
+
+    pub(super) fn has_to_save(&self) -> bool {
+        self.is_unsaved || self.sync.is_some()
+    }
+
+    /// Whether all notes are durable, so that corrections may begin.
+    pub(super) fn is_saved(&self) -> bool {
+        !self.is_unsaved
+    }
+
+    /// Stores the notes if they have changed. After an error they stay unsaved.
+    pub(super) fn save(&mut self, state: &Dir) {
+        if let Some(is_synced) = self.sync.as_ref().and_then(|sync| sync.result(Duration::ZERO)) {
+            self.sync = None;
+            if is_synced {
+                (self.durable, self.is_unsaved) = (self.current.clone(), true);
+            }
+        }
+        if self.is_unsaved {
+            match state_file::save(state, FILE, &self.durable, Survives::PowerCut) {
+                Ok(()) => self.is_unsaved = false,
+                Err(error) => log::warn!("event=stand_ins_not_saved error=\"{error}\""),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::sample::subsequence;
+
+    use super::*;
+
+    const NAMES: [&str; 4] = ["a", "b", "c", "d"];
+
+    /// Some of the names, with different numbers from a small range.
+    fn host() -> impl Strategy<Value = Vec<(&'static str, u32)>> {
+        (subsequence(NAMES.to_vec(), 0..=4), Just(vec![1, 2, 3, 4, 5]).prop_shuffle())
+            .prop_map(|(names, numbers)| names.into_iter().zip(numbers).collect())
+    }
+
+    proptest! {
+        #[test]
+        fn a_list_reads_the_same_before_and_after_its_correction(
+            hosts in [host(), host()],
+            names in subsequence(NAMES.to_vec(), 1..=4),
+            rights in [4..8_u16, 4..8_u16, 4..8_u16, 4..8_u16],
+        ) {
+            let users = names.iter().map(|it| Principal::Name((*it).into())).zip(rights).collect();
+            let agreed = AccessList { mask: Some(7), users, ..AccessList::default() };
+            let (mut notes, mut now) = (StandIns::default(), Accounts::fake(&hosts[1]));
+            for host in &hosts {
+                let mut then = Accounts::fake(host);
+                for (who, _) in &agreed.users {
+                    notes.note_listed(AccountKind::User, who, &mut then).unwrap();
+                }
+                let on_disk = agreed.called(|kind, who| then.id_of(kind, who).unwrap());
+                let read = on_disk.called(|kind, id| now.principal(kind, *id).ok());
+                let mut meant = notes.as_meant(&read, &agreed, &mut now);
+                meant.add(&agreed, |kind, who| now.id_of(kind, who) == Ok(None));
+                prop_assert_eq!(&meant, &agreed);
+            }
+        }
+    }
+}
