@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use pickbox_store::access_list::Principal;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::folder::{Accounts, Dir, Kind, Properties, Stat};
 use pickbox_store::name::{Name, RelPath};
-use pickbox_store::owner::{AccountKind, AccountMapping, Ids};
+use pickbox_store::owner::AccountMapping;
 use pickbox_store::record::Body;
 use pickbox_store::xattr::Xattrs;
 use serde::{Deserialize, Serialize};
 
+use crate::accounts::{AccountNumbers, TreeAccounts};
 use crate::failure::CopyFailure;
-use crate::tree::WantedEntry;
+use crate::tree::{WantedEntry, WantedTree};
 use crate::work_area::{HostUser, OWNER_READS};
 
 /// Most missing accounts that are named.
@@ -30,6 +30,7 @@ pub struct HostRights {
     user: HostUser,
     /// Whether entries get the cluster's owners, as far as the user may give them away.
     keeps_owners: bool,
+    in_use: TreeAccounts,
     missing: BTreeSet<String>,
     /// The first entry whose attributes the file system could not store.
     unstored: Option<RelPath>,
@@ -39,7 +40,8 @@ impl HostRights {
     /// Without `keeps_owners`, all entries belong to the user.
     #[must_use]
     pub fn new(accounts: Accounts, user: HostUser, keeps_owners: bool) -> Self {
-        Self { accounts, user, keeps_owners, missing: BTreeSet::new(), unstored: None }
+        let in_use = TreeAccounts::new(keeps_owners && user.is_root());
+        Self { accounts, user, keeps_owners, in_use, missing: BTreeSet::new(), unstored: None }
     }
 
     /// How the accounts are mapped.
@@ -51,10 +53,11 @@ impl HostRights {
     /// A sentence about the rights and attributes that entries lack on this host, if there are any.
     #[must_use]
     pub fn gaps(&self) -> Option<String> {
-        let names: Vec<&str> = self.missing.iter().map(String::as_str).collect();
+        let names: Vec<&str> = self.missing.iter().take(MISSING_MAX).map(String::as_str).collect();
         let accounts = (!names.is_empty()).then(|| {
             format!(
-                "this host has no {}: root owns the files of such an account, and ACL entries for it are left out",
+                "this host has no {}: until such an account is created, its files keep their number or belong to \
+                 root, and ACL entries for it are left out",
                 names.join(", no ")
             )
         });
@@ -75,7 +78,7 @@ impl HostRights {
     ) {
         // The entries of a missing account are left out on purpose.
         if self.unstored.is_none()
-            && self.missing.is_empty()
+            && !self.in_use.numbers_of(entry).contains(&None)
             && !has_all_xattrs(at, stat, &entry.attributes.xattrs)
         {
             log::warn!("event=attributes_not_stored path=\"{path}\"");
@@ -87,48 +90,58 @@ impl HostRights {
         self.user
     }
 
-    pub(crate) fn set_time(&mut self, wall: Duration) {
+    /// The numbers that the accounts of the tree had in the latest pass, unless they cannot change.
+    #[must_use]
+    pub fn numbers(&self) -> AccountNumbers {
+        if self.accounts.may_change() { self.in_use.numbers() } else { AccountNumbers::default() }
+    }
+
+    /// Notes the accounts of the entries at these paths.
+    pub(crate) fn note_accounts<'a>(
+        &mut self,
+        tree: &WantedTree,
+        paths: impl Iterator<Item = &'a RelPath>,
+    ) {
+        self.in_use.add(tree, paths);
+    }
+
+    /// Looks up the accounts of the tree. Returns whether entries that are in place need other numbers.
+    pub(crate) fn review(&mut self, tree: &WantedTree, wall: Duration) -> bool {
         self.accounts.set_time(u64::try_from(wall.as_millis()).unwrap_or(0));
+        if self.accounts.version().is_none() {
+            return false;
+        }
+        let has_changed = self.in_use.review(tree, &mut self.accounts);
+        let former = std::mem::replace(&mut self.missing, self.in_use.missing());
+        for text in self.missing.difference(&former).take(MISSING_MAX) {
+            log::warn!(
+                "event=account_missing account=\"{text}\" effect=\"its files are corrected when it is created\""
+            );
+        }
+        has_changed
     }
 
     pub(crate) fn mark(&self, entry: &WantedEntry) -> RightsMark {
         let way = (self.mapping() == AccountMapping::ByNumber, self.keeps_owners, self.user.0.uid);
-        let bytes = postcard::to_allocvec(&(way, &entry.attributes)).unwrap_or_default();
+        let mut bytes = postcard::to_allocvec(&(way, &entry.attributes)).unwrap_or_default();
+        bytes.extend(
+            self.in_use
+                .numbers_of(entry)
+                .into_iter()
+                .flat_map(|id| id.unwrap_or(u32::MAX).to_le_bytes()),
+        );
         RightsMark(ContentId::of(&bytes).0.first_chunk().copied().unwrap_or_default())
     }
 
-    /// Whether the next run may rely on the marks. It may not if something was missing, which may be possible by then.
+    /// Whether the next run may rely on the marks. It may not if something was not stored, which may be possible by then.
     pub(crate) fn are_marks_lasting(&self) -> bool {
-        self.missing.is_empty() && self.unstored.is_none()
+        self.unstored.is_none()
     }
 
     /// What an entry gets on this host. Files never get set-ID bits: [`Properties`] drops them.
     pub(crate) fn properties(&mut self, entry: &WantedEntry) -> Result<Properties, CopyFailure> {
         let owner = entry.attributes.owner.as_ref().filter(|_| self.keeps_owners);
         let mut properties = self.accounts.properties(&entry.attributes, owner)?;
-        if let Some((owner, Ids { uid, gid })) =
-            owner.zip(properties.owner).filter(|_| self.user.is_root())
-        {
-            for (kind, account, id) in
-                [(AccountKind::User, &owner.user, uid), (AccountKind::Group, &owner.group, gid)]
-            {
-                if id == 0 && account.id() != 0 {
-                    let name = Some(account.name()).filter(|name| !name.is_empty());
-                    self.note_missing(
-                        kind,
-                        &name.map_or(Principal::Number(account.id()), |it| {
-                            Principal::Name(it.to_owned())
-                        }),
-                    );
-                }
-            }
-        }
-        let _ = entry.attributes.xattrs.lists().called(|kind, who| {
-            if !who.is_placeholder() && self.accounts.id_of(kind, who) == Ok(None) {
-                self.note_missing(kind, who);
-            }
-            None::<u32>
-        });
         if self.user.is_root() {
             properties.owner.get_or_insert(self.user.0);
         } else if entry.body == Body::Directory {
@@ -136,19 +149,6 @@ impl HostRights {
             properties.mode |= OWNER_READS;
         }
         Ok(properties)
-    }
-
-    fn note_missing(&mut self, kind: AccountKind, who: &Principal) {
-        let kind = if kind == AccountKind::User { "user" } else { "group" };
-        let text = match who {
-            Principal::Name(name) => format!("{kind} {}", name.escape_debug()),
-            Principal::Number(id) => format!("free {kind} number {id}"),
-        };
-        if self.missing.len() < MISSING_MAX && self.missing.insert(text.clone()) {
-            log::warn!(
-                "event=account_missing account=\"{text}\" effect=\"root owns its files, and ACL entries for it are left out\""
-            );
-        }
     }
 
     /// Corrects the attributes of a file or link that is still `found`.

@@ -284,6 +284,7 @@ impl KeptDirectory {
         for path in &differing {
             self.suspects.mark(path.clone(), Depth::Zero);
         }
+        self.rights.note_accounts(&self.wanted, differing.iter());
         self.arriving.extend(differing);
     }
 
@@ -315,6 +316,7 @@ impl KeptDirectory {
     /// Translates access rights in another way, also for the entries that are in place.
     pub fn set_rights(&mut self, rights: HostRights) {
         (self.rights, self.ready) = (rights, ReadyEntries::default());
+        self.rights.note_accounts(&self.wanted, self.wanted.keys());
         self.suspects.mark(RelPath::root(), Depth::All);
     }
 
@@ -341,7 +343,10 @@ impl KeptDirectory {
     /// If the directory is not equal to the tree. The paths then stay suspect.
     pub fn pass(&mut self, supplier: &mut dyn Supplier) -> Result<BTreeSet<RelPath>, CopyFailure> {
         self.replaced.clear();
-        self.rights.set_time(self.state.root().wall());
+        if self.rights.review(&self.wanted, self.state.root().wall()) {
+            self.ready = ReadyEntries::default();
+            self.suspects.mark(RelPath::root(), Depth::All);
+        }
         let recovering = Name::made(RECOVERING.to_owned());
         if self.is_recovering && self.state.root().stat(&recovering).is_err() {
             self.state.root().create_new(&recovering)?;

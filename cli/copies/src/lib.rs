@@ -8,6 +8,7 @@
 //! adds their order, and the directories that arrive in one step (`relocate`). At the start every path is suspect, which
 //! also repairs a crash.
 
+mod accounts;
 mod attributes;
 mod course;
 mod databases;
@@ -33,6 +34,7 @@ mod untracked;
 mod work_area;
 mod writer;
 
+pub use accounts::AccountNumbers;
 pub use attributes::HostRights;
 pub use directory::{KeptDirectory, OtherFiles};
 pub use failure::CopyFailure;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use pickbox_admin::Code;
 use pickbox_admin::node::Scope;
 use pickbox_client::ask::with_client;
+use pickbox_copies::AccountNumbers;
 use pickbox_host::exit::CliError;
 use pickbox_host::text::output::say;
 use pickbox_raft::clock;
@@ -60,6 +61,7 @@ struct StagedTree {
     file: Option<OsString>,
     /// The index of the last change in it, or a later one.
     last_change: u64,
+    accounts: AccountNumbers,
 }
 
 /// One run, and the parts of the worker that it uses.
@@ -162,6 +164,7 @@ impl HookAttempt<'_, '_> {
         match (&ran, good) {
             (Ok(()), _) => self.journal.remember(|memory| {
                 memory.good_tree = Some(staged.name.0);
+                memory.accounts = staged.accounts;
                 memory.good_tree_has_files = may_have_files(link);
             }),
             (Err(Setback::Failed(_)), Some(good)) => {
@@ -191,8 +194,8 @@ impl HookAttempt<'_, '_> {
         last_change: u64,
     ) -> Result<StagedTree, Setback> {
         self.prune(live, None);
-        let MadeCopy { name, file, gaps } =
-            make_copy(self.launcher.hook, live, index).map_err(|error| {
+        let MadeCopy { name, file, gaps, accounts } = make_copy(self.launcher.hook, live, index)
+            .map_err(|error| {
                 // A file that was overwritten again may have no old version.
                 let has_news =
                     self.launcher.inbox.with_backlog(|it| it.supersedes(self.batch, clock::now()));
@@ -205,7 +208,7 @@ impl HookAttempt<'_, '_> {
         let mut path = live.path_of(&name);
         path.extend(&file);
         self.check(&path, index)?;
-        Ok(StagedTree { name, file, last_change })
+        Ok(StagedTree { name, file, last_change, accounts })
     }
 
     fn stage_earlier(
@@ -239,6 +242,7 @@ impl HookAttempt<'_, '_> {
             name,
             file: live.active_file(),
             last_change: since,
+            accounts: AccountNumbers::default(),
         }))
     }
 

@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use pickbox_copies::AccountNumbers;
 use pickbox_store::hook_status::{HookFailure, HookStep};
 use serde::{Deserialize, Serialize};
 
@@ -41,6 +42,8 @@ pub struct HookMemory {
     pub(super) good_tree: Option<String>,
     /// Whether that copy had a file when the command ended.
     pub(super) good_tree_has_files: bool,
+    /// The numbers of the accounts in that copy.
+    pub(super) accounts: AccountNumbers,
     /// Whether the copies have all ACL entries. Those of 0.3.0 may lack some.
     pub(super) has_exact_copies: bool,
     /// The token of the lock for `--one-at-a-time`, while this host has it.
@@ -182,7 +185,10 @@ pub fn create_private(directory: &Path) -> io::Result<()> {
 }
 
 /// Gives a private file a new content, durably and in one step.
-pub(super) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
+///
+/// # Errors
+/// If it cannot be written. The former file then stays.
+pub fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let unfinished = path.with_extension(format!("{}.tmp", std::process::id()));
     let mut options = File::options();
     let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&unfinished)?;

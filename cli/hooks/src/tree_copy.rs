@@ -13,8 +13,8 @@ use pickbox_admin::status::Role;
 use pickbox_client::local_copy::LocalCopies;
 use pickbox_client::{NodeClient, Session, failed};
 use pickbox_copies::{
-    CopyFailure, GrowingFile, HostRights, HostUser, KeptDirectory, ListedPart, OtherFiles,
-    Supplier, TreePosition, WantedEntry, WantedFile, WantedTree, copy,
+    AccountNumbers, CopyFailure, GrowingFile, HostRights, HostUser, KeptDirectory, ListedPart,
+    OtherFiles, Supplier, TreePosition, WantedEntry, WantedFile, WantedTree, copy,
 };
 use pickbox_host::exit::CliError;
 use pickbox_raft::core::ids::ClusterId;
@@ -41,6 +41,7 @@ pub(super) struct MadeCopy {
     pub(super) file: Option<OsString>,
     /// The accounts that it needs and this host lacks.
     pub(super) gaps: Option<String>,
+    pub(super) accounts: AccountNumbers,
 }
 
 pub(super) fn make_copy(hook: &Hook, live: &LiveLink, index: u64) -> Result<MadeCopy, CliError> {
@@ -48,12 +49,13 @@ pub(super) fn make_copy(hook: &Hook, live: &LiveLink, index: u64) -> Result<Made
     let mut source = CopySource::open(hook, &session, Index::new(index))?;
     let is_first = live.active().is_none() && !live.has_spare();
     let gaps = source.update_spare(&session, live)?;
+    let accounts = source.accounts.clone();
     let name = live.take_spare(source.index.get())?;
     // With this, the next run writes only what has changed. If it fails, that run makes its own.
     if is_first && source.update_spare(&session, live).is_err() {
         live.drop_spare()?;
     }
-    Ok(MadeCopy { name, file: source.file, gaps })
+    Ok(MadeCopy { name, file: source.file, gaps, accounts })
 }
 
 /// The tree of a hook at one index, and its contents.
@@ -70,6 +72,8 @@ struct CopySource<'a> {
     folder: Option<LocalCopies>,
     /// Why the daemon has not sent a content.
     error: Option<CliError>,
+    /// The numbers with which the latest copy was written.
+    accounts: AccountNumbers,
 }
 
 impl<'a> CopySource<'a> {
@@ -115,7 +119,18 @@ impl<'a> CopySource<'a> {
         }
         let folder =
             session.folder().filter(|_| session.is_local()).as_deref().and_then(LocalCopies::open);
-        Ok(Self { hook, node, index: moment.index, top, entries, file, only, folder, error: None })
+        Ok(Self {
+            hook,
+            node,
+            index: moment.index,
+            top,
+            entries,
+            file,
+            only,
+            folder,
+            error: None,
+            accounts: AccountNumbers::default(),
+        })
     }
 
     /// Makes the spare copy equal to the tree. Returns the accounts that it lacks.
@@ -178,6 +193,7 @@ impl<'a> CopySource<'a> {
             &changes,
         );
         let passed = directory.pass(self).map(|_| directory.rights().gaps());
+        self.accounts = directory.rights().numbers();
         // The log has no owner for the top of the folder.
         if let Some(model) = model.filter(|_| passed.is_ok()) {
             live.give_spare_to(model.uid(), model.gid())?;

@@ -1,0 +1,127 @@
+//! The accounts that a tree uses, and what they are on this host. A copy follows them as a member's folder does.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pickbox_store::access_list::Principal;
+use pickbox_store::folder::{Accounts, LocalAccount};
+use pickbox_store::name::RelPath;
+use pickbox_store::owner::{Account, AccountKind};
+use serde::{Deserialize, Serialize};
+
+use crate::tree::{WantedEntry, WantedTree};
+
+/// An account of the log, as an owner or in an ACL.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+enum UsedAccount {
+    Owner(AccountKind, Account),
+    Listed(AccountKind, Principal),
+}
+
+impl UsedAccount {
+    /// `None` while the name service has no answer.
+    fn look_up(&self, accounts: &mut Accounts) -> Option<LocalAccount> {
+        match self {
+            Self::Owner(kind, account) => accounts.local_owner(*kind, account, account.id()).ok(),
+            Self::Listed(kind, who) => accounts.local_principal(*kind, who).ok(),
+        }
+    }
+
+    fn lacked(&self) -> String {
+        match self {
+            Self::Owner(kind, account) => account.principal().lacked(*kind),
+            Self::Listed(kind, who) => who.lacked(*kind),
+        }
+    }
+}
+
+/// The numbers that the accounts had when a copy was written.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AccountNumbers(Vec<(UsedAccount, Option<u32>)>);
+
+impl AccountNumbers {
+    /// Whether a new copy would get other numbers.
+    pub fn are_outdated(&self, accounts: &mut Accounts) -> bool {
+        self.0.iter().any(|(used, id)| used.look_up(accounts).is_some_and(|now| now.id != *id))
+    }
+}
+
+/// The accounts of a wanted tree.
+#[derive(Debug)]
+pub(crate) struct TreeAccounts {
+    has_owners: bool,
+    /// Each with a path that has used it.
+    paths: BTreeMap<UsedAccount, RelPath>,
+    local: BTreeMap<UsedAccount, LocalAccount>,
+}
+
+impl TreeAccounts {
+    /// Without `has_owners`, only ACLs count.
+    pub(crate) fn new(has_owners: bool) -> Self {
+        Self { has_owners, paths: BTreeMap::new(), local: BTreeMap::new() }
+    }
+
+    fn used_by(&self, entry: &WantedEntry) -> Vec<UsedAccount> {
+        let lists = entry.attributes.xattrs.lists();
+        let named = lists.named().filter(|(_, who)| !who.is_placeholder());
+        let mut all: Vec<_> =
+            named.map(|(kind, who)| UsedAccount::Listed(kind, who.clone())).collect();
+        if self.has_owners
+            && let Some(owner) = &entry.attributes.owner
+        {
+            let kinds = AccountKind::ALL.into_iter().filter(|kind| owner.get(*kind).id() != 0);
+            all.extend(kinds.map(|kind| UsedAccount::Owner(kind, owner.get(kind).clone())));
+        }
+        all
+    }
+
+    /// Takes in the entries at these paths.
+    pub(crate) fn add<'a>(&mut self, tree: &WantedTree, paths: impl Iterator<Item = &'a RelPath>) {
+        for (path, entry) in paths.filter_map(|path| tree.get_key_value(path)) {
+            for used in self.used_by(entry) {
+                self.paths.entry(used).or_insert_with(|| path.clone());
+            }
+        }
+    }
+
+    /// Looks all up again, and returns whether one has another number now.
+    pub(crate) fn review(&mut self, tree: &WantedTree, accounts: &mut Accounts) -> bool {
+        let mut has_changed = false;
+        for used in self.paths.keys() {
+            if let Some(now) = used.look_up(accounts) {
+                has_changed |=
+                    self.local.insert(used.clone(), now).is_some_and(|it| it.id != now.id);
+            }
+        }
+        // Only a missing account is worth a search of the tree: it is reported until its last file is gone.
+        let is_used = |used: &UsedAccount| {
+            self.paths
+                .get(used)
+                .and_then(|path| tree.get(path))
+                .is_some_and(|it| self.used_by(it).contains(used))
+        };
+        if self.local.iter().any(|(used, local)| local.is_missing && !is_used(used)) {
+            self.paths.clear();
+            self.add(tree, tree.keys());
+            self.local.retain(|used, _| self.paths.contains_key(used));
+        }
+        has_changed
+    }
+
+    /// The numbers of an entry's accounts.
+    pub(crate) fn numbers_of(&self, entry: &WantedEntry) -> Vec<Option<u32>> {
+        self.used_by(entry).iter().map(|used| self.local.get(used)?.id).collect()
+    }
+
+    pub(crate) fn numbers(&self) -> AccountNumbers {
+        AccountNumbers(self.local.iter().map(|(used, local)| (used.clone(), local.id)).collect())
+    }
+
+    /// What this host lacks, in words that follow "no".
+    pub(crate) fn missing(&self) -> BTreeSet<String> {
+        self.local
+            .iter()
+            .filter(|(_, local)| local.is_missing)
+            .map(|(used, _)| used.lacked())
+            .collect()
+    }
+}
