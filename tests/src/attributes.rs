@@ -41,9 +41,14 @@ impl AttributeChange {
 
     /// Sets or removes an access list or a default list. The owner keeps all rights.
     pub(crate) fn of_list(random: &mut Random) -> Self {
+        Self::of_list_among(random, USERS.map(|(_, user)| user))
+    }
+
+    /// The same for other users.
+    pub(crate) fn of_list_among(random: &mut Random, users: [u32; 2]) -> Self {
         let name = if random.per_mille(750) { ACCESS } else { DEFAULT };
         // Some lists have a mask but name nobody.
-        let user = USERS.get(random.below(USERS.len() + 1)).map(|(_, user)| *user);
+        let user = users.get(random.below(users.len() + 1)).copied();
         let mut rights = || random.pick(&[0, 4, 5, 7]).unwrap_or_default();
         let (named, group, others) = (rights(), rights(), rights() & 5);
         let entries = [

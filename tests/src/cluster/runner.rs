@@ -11,6 +11,8 @@ use super::{Cluster, Host, MirrorProcess, tool_program};
 /// The hooks of one node, and the process `pickbox hook serve` that runs them.
 #[derive(Debug)]
 pub struct HookRunner {
+    /// A program, with its arguments, that starts it; empty for none.
+    pub launcher: Vec<String>,
     directory: PathBuf,
     address: String,
     log: PathBuf,
@@ -28,6 +30,7 @@ impl HookRunner {
             address: daemon.admin_address().to_string(),
             log: daemon.log.with_extension("hooks.log"),
             host: daemon.host.clone(),
+            launcher: Vec::new(),
             child: None,
         }
     }
@@ -40,6 +43,7 @@ impl HookRunner {
             address: format!("unix:{}", mirror.state.join("admin.sock").display()),
             log: mirror.folder.with_file_name("hooks.log"),
             host: None,
+            launcher: Vec::new(),
             child: None,
         }
     }
@@ -60,7 +64,11 @@ impl HookRunner {
     #[must_use]
     pub fn command(&self) -> Command {
         let mut command = self.host.as_ref().map_or_else(|| Command::new("env"), Host::command);
-        command.arg(tool_program()).env("PICKBOX_HOOKS", &self.directory).stdin(Stdio::null());
+        command
+            .args(&self.launcher)
+            .arg(tool_program())
+            .env("PICKBOX_HOOKS", &self.directory)
+            .stdin(Stdio::null());
         command
     }
 

@@ -99,6 +99,9 @@ impl Conditions {
         if features.has(Feature::Owners) {
             host.owners = OwnerRule::Keep;
         }
+        if features.has(Feature::Accounts) {
+            host.set_accounts(&super::accounts::COMMON);
+        }
         host.is_founder = host.at == 0 && self.level == Level::FIRST;
         host.fs.set_notifier_limits(self.queue, self.watches);
         host.fs.set_stamps(Duration::from_nanos(self.stamp_ns));

@@ -57,12 +57,16 @@ pub(super) enum Feature {
     FullDisk,
     /// The hosts replicate owners, and users change groups.
     Owners,
+    /// The hosts gain and lose accounts, with numbers of their own.
+    Accounts,
     /// Directories get a writer, which changes.
     Writers,
     /// Supervisors run a service at the end, under faults of its own.
     Services,
     /// They pause it for cuts.
     Cuts,
+    /// Runners report hooks, and the admin removes them.
+    Hooks,
     /// A host is cut off or down for minutes, and its users go on.
     Outages,
     /// The folder of a host goes back to a snapshot, or is replaced by a copy of one.
@@ -131,6 +135,12 @@ const SERVICES_BEFORE_RECORDS: u64 = 400;
 /// Of a thousand services, so many have cuts.
 const CUTS: u64 = 650;
 
+/// Of a thousand seeds, so many have hooks.
+const HOOKS: u64 = 200;
+
+/// Of a thousand seeds with owners, so many change their accounts.
+const ACCOUNTS: u64 = 500;
+
 /// The features of one seed.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Features(BTreeSet<Feature>);
@@ -158,6 +168,23 @@ impl Features {
             if random.per_mille(CUTS) {
                 self.0.insert(Feature::Cuts);
             }
+        }
+    }
+
+    /// Draws [`Feature::Hooks`] from numbers of its own, so it changes nothing in the seeds without it.
+    pub(super) fn draw_hooks(&mut self, seed: u64) {
+        if Random::new(seed ^ 0x0004_00c5).per_mille(HOOKS) {
+            self.0.insert(Feature::Hooks);
+        }
+    }
+
+    /// Draws [`Feature::Accounts`] likewise.
+    pub(super) fn draw_accounts(&mut self, seed: u64, level: Level) {
+        if self.has(Feature::Owners)
+            && level >= Level::UNTRACK
+            && Random::new(seed ^ 0xacc0_0175).per_mille(ACCOUNTS)
+        {
+            self.0.insert(Feature::Accounts);
         }
     }
 

@@ -21,7 +21,7 @@ use pickbox_store::engine::{
     open_index, peer_codec, set_aside,
 };
 use pickbox_store::folder::simulated::FileSystem;
-use pickbox_store::folder::{Accounts, Folder, FolderError};
+use pickbox_store::folder::{Accounts, FakeNameService, Folder, FolderError};
 use pickbox_store::name::RelPath;
 use pickbox_store::node_status::NodeStatus;
 use pickbox_store::observation::{Observation, Seen, Sighting};
@@ -75,6 +75,9 @@ pub(super) struct Host {
     pub(super) id: NodeId,
     pub(super) holds: HoldRule,
     pub(super) owners: OwnerRule,
+    pub(super) names: FakeNameService,
+    /// Those of its accounts that come and go.
+    pub(super) accounts: Vec<(&'static str, u32)>,
     pub(super) existing_files: ExistingFilesPolicy,
     /// Whether neither the log nor other nodes reach it.
     pub(super) is_cut_off: bool,
@@ -120,6 +123,8 @@ impl Host {
             id: NodeId::new(u64::try_from(at).unwrap_or(0) + 1),
             holds: HoldRule::default(),
             owners: OwnerRule::Own,
+            accounts: Vec::new(),
+            names: FakeNameService::fixed(&crate::attributes::USERS),
             existing_files: ExistingFilesPolicy::Merge,
             is_cut_off: false,
             is_founder: at == 0,
@@ -198,7 +203,8 @@ impl Host {
             brake: pickbox_store::brake::BrakeRule::default(),
             existing_files: self.existing_files,
             owners: self.owners,
-            accounts: Accounts::fake(&crate::attributes::USERS),
+            accounts: Accounts::with_service(Box::new(self.names.clone())),
+            missing_accounts: Vec::new(),
             newest: level::NEWEST,
         };
         let mut engine = Engine::open(options, index).map_err(fatal)?;

@@ -59,6 +59,7 @@ impl World {
         let mut host = Host::new(at, self.random.next(), self.written.clone());
         (host.id, host.existing_files) = (self.log.members().next_id, ExistingFilesPolicy::Ask);
         self.conditions.apply(&mut host, &self.features);
+        host.take_accounts_of(&self.hosts[0]);
         host.fs.pass(std::time::Duration::from_micros(self.now_us));
         lock(&host.people).presence = Presence::NotYet;
         self.tell(format!("host {at}: joins"));

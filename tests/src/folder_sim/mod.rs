@@ -19,6 +19,7 @@
 //!
 //! Some seeds end with a service that fails over between their hosts (`services`).
 
+mod accounts;
 mod admin;
 mod adoption;
 mod between;

@@ -147,6 +147,8 @@ pub(super) struct People {
     pub(super) presence: Presence,
     /// Whether nobody works in the shared areas on this host.
     pub(super) is_reader: bool,
+    /// The numbers of the groups that they give files to, and of the users whom their lists name.
+    pub(super) accounts: [u32; 2],
     /// Whether the cluster's level treats files as the newest one does.
     pub(super) is_upgraded: bool,
     /// Where the present deed takes place.
@@ -183,6 +185,7 @@ impl People {
             features: Features::default(),
             presence: Presence::AtWork,
             is_reader: false,
+            accounts: crate::attributes::USERS.map(|(_, id)| id),
             is_upgraded: false,
             area: Area::Common,
             saved: BTreeSet::new(),

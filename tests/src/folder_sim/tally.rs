@@ -38,6 +38,7 @@ pub fn kinds() -> impl Iterator<Item = &'static str> {
         FAULTS,
         &membership::KINDS,
         &super::conditions::KINDS,
+        super::accounts::KINDS,
         super::outages::KINDS,
         super::old_disks::KINDS,
         super::adoption::KINDS,

@@ -151,7 +151,7 @@ impl World {
     }
 
     /// One part of one daemon works, and up to `most_us` pass.
-    fn any_step(&mut self, most_us: u64) -> Result<(), String> {
+    pub(super) fn any_step(&mut self, most_us: u64) -> Result<(), String> {
         let at = self.random.below(self.hosts.len());
         let part = self.random.pick(&Part::ALL).unwrap_or(Part::Turn);
         self.machinery(at, part)?;

@@ -94,6 +94,8 @@ impl World {
         let mut features = Features::draw(&mut random);
         let conditions = Conditions::draw(&mut random, &features);
         features.draw_services(seed, conditions.level);
+        features.draw_accounts(seed, conditions.level);
+        features.draw_hooks(seed);
         for host in &mut hosts {
             conditions.apply(host, &features);
         }
@@ -178,6 +180,7 @@ impl World {
         }
         let has_duels = self.features.has(Feature::Duels) && self.hosts.len() > 1;
         for _ in 0..if has_duels { steps / STEPS_PER_DUEL } else { steps } {
+            self.maybe_change_accounts();
             self.step()?;
             self.note();
         }
@@ -193,6 +196,9 @@ impl World {
         }
         self.come_to_rest()?;
         self.check_settled_tree()?;
+        if self.features.has(Feature::Accounts) {
+            self.end_account_changes()?;
+        }
         if self.features.has(Feature::Jobs) {
             self.restore_and_undo()?;
         }
@@ -205,6 +211,9 @@ impl World {
             self.sign_mirror_off()?;
         }
         // These power cuts come last, so that they excuse nothing.
+        if self.features.has(Feature::Accounts) {
+            self.try_account_changes()?;
+        }
         if self.features.has(Feature::PowerCuts)
             && self.conditions.is_upgraded
             && self.hosts.len() > 1
@@ -219,6 +228,12 @@ impl World {
             self.run_service()?;
         }
         self.note();
+        self.sum_up();
+        Ok(())
+    }
+
+    /// Adds what the hosts have counted to the report.
+    fn sum_up(&mut self) {
         for host in &self.hosts {
             let between = lock(&host.between);
             self.report.calls += between.calls;
@@ -239,7 +254,6 @@ impl World {
             }
         }
         self.report.entries = u64::try_from(self.log.len()).unwrap_or(0);
-        Ok(())
     }
 
     /// Folds what can be told apart into the hash.

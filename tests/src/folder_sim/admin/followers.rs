@@ -25,6 +25,7 @@ use rustix::io::Errno;
 use super::session::{Ended, Session};
 use crate::attributes::USERS;
 use crate::folder_sim::disk::tree;
+use crate::folder_sim::features::Feature;
 use crate::folder_sim::world::World;
 
 /// What a run counts.
@@ -142,12 +143,16 @@ impl Session<'_> {
         let random = &mut self.world.random;
         let mut host = self.world.admin.mirror.take().unwrap_or_else(|| MirrorHost {
             fs: FileSystem::new(),
-            names: FakeNameService::new(&USERS),
+            names: FakeNameService::fixed(&USERS),
             mapping: AccountMapping::of(random.per_mille(300)),
             top: RelPath::root().join_all(top.names().take(usize::from(random.per_mille(300)))),
             process: None,
             has_excuse: false,
         });
+        if self.world.features.has(Feature::Accounts) {
+            host.names.set_accounts(&self.world.hosts[0].accounts);
+            host.mapping = AccountMapping::ByName;
+        }
         let result = work(self, &mut host);
         // The hook holds the file system.
         host.fs.set_hook(None);

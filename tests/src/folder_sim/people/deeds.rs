@@ -287,7 +287,7 @@ impl People {
         if !self.lone.uses_lists || !matches!(self.kind(path)?, Kind::File | Kind::Directory) {
             return None;
         }
-        let change = AttributeChange::of_list(&mut self.random);
+        let change = AttributeChange::of_list_among(&mut self.random, self.accounts);
         self.story.push(format!("  {change}"));
         change.simulate(&self.fs, path).ok().map(|()| "change an access list")
     }

@@ -4,7 +4,6 @@
 use pickbox_store::folder::Kind;
 
 use super::People;
-use crate::attributes::USERS;
 use crate::folder_sim::features::Feature;
 
 const OTHER_USER: u32 = 1_000;
@@ -24,7 +23,7 @@ impl People {
         if !self.features.has(Feature::Owners) {
             return None;
         }
-        let (_, gid) = self.random.pick(&USERS)?;
+        let gid = self.random.pick(&self.accounts)?;
         self.fs.set_group(path, gid).ok().map(|()| "change the group")
     }
 

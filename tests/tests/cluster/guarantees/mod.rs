@@ -1,5 +1,6 @@
 //! The promises, with and without faults: `docs/guarantees.md`.
 
+mod accounts;
 mod failover;
 mod faults;
 mod file_systems;

@@ -13,13 +13,13 @@ use rustix::fs::XattrFlags;
 const NOBODY: u32 = 65534;
 
 /// Whether the tests of this file can be done here.
-fn is_root() -> bool {
+pub(super) fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
 /// What starts a daemon on a host with these users and groups beside those of the system: in a mount
 /// namespace of its own, with other tables.
-fn with_accounts(root: &Path, host: &str, accounts: &[(&str, u32)]) -> Vec<String> {
+pub(super) fn with_accounts(root: &Path, host: &str, accounts: &[(&str, u32)]) -> Vec<String> {
     let mut mounts = String::new();
     for (table, rest) in [("passwd", "::/:/bin/false"), ("group", "")] {
         let mut text = fs::read_to_string(Path::new("/etc").join(table)).unwrap();
@@ -41,7 +41,7 @@ fn with_accounts(root: &Path, host: &str, accounts: &[(&str, u32)]) -> Vec<Strin
 
 /// A cluster of three whose first two hosts call alice 31500 and 32500; the second has a bob with
 /// the first one's number.
-fn cluster() -> Cluster {
+pub(super) fn cluster() -> Cluster {
     cluster_with(&[])
 }
 
@@ -65,12 +65,12 @@ fn cluster_with(flags: &[&str]) -> Cluster {
     cluster
 }
 
-fn owner(cluster: &Cluster, node: usize, path: &str) -> Option<(u32, u32)> {
+pub(super) fn owner(cluster: &Cluster, node: usize, path: &str) -> Option<(u32, u32)> {
     let meta = cluster.path(node, path).symlink_metadata().ok()?;
     Some((meta.uid(), meta.gid()))
 }
 
-fn await_owners(cluster: &Cluster, path: &str, wanted: [(u32, u32); 3]) {
+pub(super) fn await_owners(cluster: &Cluster, path: &str, wanted: [(u32, u32); 3]) {
     cluster.await_that(&format!("{path} belongs to {wanted:?}"), |cluster| {
         (0..).zip(wanted).all(|(node, wanted)| owner(cluster, node, path) == Some(wanted))
     });
