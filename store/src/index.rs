@@ -48,6 +48,7 @@ use redb::{Database, Durability, ReadableTable, WriteTransaction};
 use crate::agreed::directory_cache::DirectoryCache;
 use crate::agreed::level::Level;
 use crate::digest::Digest;
+use crate::hook_roster::HookRoster;
 use crate::locks::Locks;
 use crate::mirrors::MirrorSet;
 use crate::once::{KeyHash, TakenKey};
@@ -218,6 +219,12 @@ impl Index {
     #[must_use]
     pub fn mirrors(&self) -> &std::sync::Arc<MirrorSet> {
         &self.state.mirrors
+    }
+
+    /// The hooks that each host is meant to have.
+    #[must_use]
+    pub fn hook_roster(&self) -> &HookRoster {
+        &self.state.hooks
     }
 
     /// The records of the services.

@@ -7,7 +7,7 @@ mod tests {
     use std::path::Path;
 
     /// The first cell of a row, with the constants or fields whose values the row names.
-    const LIMITS: [(&str, &[(&str, &str)]); 48] = [
+    const LIMITS: [(&str, &[(&str, &str)]); 49] = [
         (
             "file name, path below the folder",
             &[
@@ -30,6 +30,10 @@ mod tests {
         (
             "services that `pickbox service add` puts into one folder",
             &[("store/types/src/services.rs", "SERVICES_MAX")],
+        ),
+        (
+            "names and paths of the hooks that a cluster remembers",
+            &[("store/types/src/hook_roster.rs", "ROSTER_BYTES_MAX")],
         ),
         ("conflict copies of one file", &[("store/src/agreed/conflict.rs", "LOSING_LINES_MAX")]),
         (

@@ -85,6 +85,7 @@ impl AdminCommand {
             Self::Ask(Request::Forget(..), _) => "FORGET",
             Self::Ask(Request::SetHook(_), _) => "HOOK SET",
             Self::Ask(Request::ClearHook(_), _) => "HOOK CLEAR",
+            Self::Ask(Request::ForgetHook(_), _) => "HOOK FORGET",
             Self::Ask(Request::Mirror(MirrorRequest::Token(_)), _) => "MIRROR TOKEN",
             Self::Ask(Request::Mirror(MirrorRequest::Revoke(_)), _) => "MIRROR REVOKE",
             Self::Ask(Request::Held, _) => "HELD",
@@ -93,10 +94,11 @@ impl AdminCommand {
             Self::Ask(Request::Services(_), _) => "SERVICE LIST",
             Self::Ask(Request::ChangeService(_), _) => "SERVICE CHANGE",
             Self::Ask(Request::PauseService(_), _) => "SERVICE PAUSE",
-            Self::Ask(Request::Rules, _) => "RULE LIST",
+            Self::Ask(Request::Rules(_), _) => "RULE LIST",
             Self::Ask(Request::ChangeRules(RuleChange::Set(..)), _) => "RULE SET",
             Self::Ask(Request::ChangeRules(RuleChange::Unset(..)), _) => "RULE UNSET",
             Self::Ask(Request::ChangeRules(RuleChange::Claim(..)), _) => "RULE CLAIM",
+            Self::Ask(Request::ChangeRules(RuleChange::Restore(..)), _) => "RULE RESTORE",
             Self::Ask(Request::Decide(decision, _), _) => decision.word(),
         }
     }
@@ -217,10 +219,15 @@ fn parse_local(rest: &[u8]) -> Result<AdminCommand, Refusal> {
     if let Some(command) = files::parse(word, rest, Freshness::Local) {
         return command.map(AdminCommand::File);
     }
+    if word.eq_ignore_ascii_case(b"RULE")
+        && let Ok(AdminCommand::Ask(Request::Rules(_), form)) = parse_rule(rest)
+    {
+        return Ok(AdminCommand::Ask(Request::Rules(Freshness::Local), form));
+    }
     let usage = || {
         Err(bad(
             "LOCAL must be followed by LOG, CAT, FIND, CONFLICTS, STAT, LIST, HISTORY, MOMENT, \
-             TREE, CHANGES, SNAPSHOT LIST or OPEN path r",
+             TREE, CHANGES, SNAPSHOT LIST, RULE LIST or OPEN path r",
         ))
     };
     let look = parse_look(word, rest).unwrap_or_else(usage)?;
@@ -270,8 +277,8 @@ fn parse_held(rest: &[u8]) -> Result<AdminCommand, Refusal> {
 
 fn parse_rule(rest: &[u8]) -> Result<AdminCommand, Refusal> {
     Ok(match split_word(&rest.to_ascii_lowercase()) {
-        (b"list", b"") => AdminCommand::Ask(Request::Rules, Form::Text),
-        (b"list", b"json") => AdminCommand::Ask(Request::Rules, Form::Json),
+        (b"list", b"") => AdminCommand::Ask(Request::Rules(Freshness::Fresh), Form::Text),
+        (b"list", b"json") => AdminCommand::Ask(Request::Rules(Freshness::Fresh), Form::Json),
         _ => AdminCommand::Ask(Request::ChangeRules(rules::parse_change(rest)?), Form::Json),
     })
 }

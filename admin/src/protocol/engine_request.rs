@@ -61,7 +61,7 @@ macro_rules! read {
 /// The request for the engine; `None` if another part of the daemon answers this one.
 #[must_use]
 pub fn of(request: Request) -> Option<EngineRequest> {
-    let mut wanted = Freshness::default();
+    let freshness = freshness_of(&request);
     let (query, read): (Query, Read) = match request {
         Request::Forward(forward) => {
             let path = forward.path;
@@ -74,24 +74,14 @@ pub fn of(request: Request) -> Option<EngineRequest> {
         Request::FinishUpgrade => (Query::RaiseLevel, committed()),
         Request::ChangeRules(change) => (Query::ChangeRules(change), committed()),
         Request::ChangeService(change) => (Query::ChangeService(change), committed()),
-        Request::Services(freshness) => {
-            wanted = freshness;
+        Request::Services(_) => {
             (Query::Services, read!(Answer::Services(all) => Reply::Services(all), else refusal))
         }
-        Request::PauseService(message) => {
-            wanted = Freshness::Local;
-            (Query::PauseService(message), Box::new(pause_answer))
-        }
-        Request::Rules => (Query::Rules, Box::new(rule_list)),
+        Request::PauseService(message) => (Query::PauseService(message), Box::new(pause_answer)),
+        Request::Rules(_) => (Query::Rules, Box::new(rule_list)),
         Request::Resolve { path, take, seen } => resolution(path, take, seen),
-        Request::Read(look, freshness) => {
-            wanted = freshness;
-            question(look)
-        }
-        Request::File(query, freshness) => {
-            wanted = freshness;
-            file_question(query)
-        }
+        Request::Read(look, _) => question(look),
+        Request::File(query, _) => file_question(query),
         Request::Why(path) => {
             (Query::Why(path), read!(Answer::Why(report) => Reply::Why(report), else refusal))
         }
@@ -119,6 +109,7 @@ pub fn of(request: Request) -> Option<EngineRequest> {
         Request::Forget(path, mode) => (Query::Forget(path, mode), Box::new(forgotten)),
         Request::SetHook(status) => (Query::SetHook(status), Box::new(hook_noted)),
         Request::ClearHook(name) => (Query::ClearHook(name), Box::new(hook_noted)),
+        Request::ForgetHook(hook) => (Query::ForgetHook(hook), Box::new(hook_forgotten)),
         Request::Decide(verdict, which) => decision(verdict, which),
         Request::Status
         | Request::Own
@@ -128,7 +119,18 @@ pub fn of(request: Request) -> Option<EngineRequest> {
         | Request::Mirror(_)
         | Request::RotateKey(_) => return None,
     };
-    Some(EngineRequest { query, freshness: wanted, read })
+    Some(EngineRequest { query, freshness, read })
+}
+
+fn freshness_of(request: &Request) -> Freshness {
+    match request {
+        Request::Services(it)
+        | Request::Rules(it)
+        | Request::Read(_, it)
+        | Request::File(_, it) => *it,
+        Request::PauseService(_) => Freshness::Local,
+        _ => Freshness::default(),
+    }
 }
 
 fn committed() -> Read {
@@ -175,6 +177,16 @@ fn hook_noted(answer: Answer) -> Result<Reply, Refusal> {
             format!("a folder can have at most {HOOKS_MAX} hooks on one host: remove one first"),
         )),
         other => Err(refusal(other)),
+    }
+}
+
+fn hook_forgotten(answer: Answer) -> Result<Reply, Refusal> {
+    match answer {
+        Answer::NotFound => Err(Refusal::new(
+            Code::NotFound,
+            "the cluster expects no such hook on that host: `pickbox hook list` shows the hooks",
+        )),
+        other => committed()(other),
     }
 }
 

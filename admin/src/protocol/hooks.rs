@@ -1,5 +1,6 @@
-//! `HOOK SET` and `HOOK CLEAR`: the reports of the runner of hooks.
+//! The request `HOOK`: the reports of the runner of hooks, and giving up a hook that a host has lost.
 
+use pickbox_types::hook_roster::HostHook;
 use pickbox_types::hook_status::{HOOK_NAME_BYTES_MAX, HookStatus, HookTrigger, is_hook_name};
 
 use crate::protocol::arguments::split_word;
@@ -24,7 +25,16 @@ pub(super) fn parse(text: &[u8]) -> Result<Request, Refusal> {
             check_name(&name)?;
             Ok(Request::ClearHook(name))
         }
-        _ => Err(bad("usage: HOOK SET {json} or HOOK CLEAR name")),
+        b"FORGET" => {
+            let (name, node) = split_word(rest);
+            if node.is_empty() || !node.iter().all(u8::is_ascii_graphic) {
+                return Err(bad("usage: HOOK FORGET name node"));
+            }
+            let [name, node] = [name, node].map(|word| String::from_utf8_lossy(word).into_owned());
+            check_name(&name)?;
+            Ok(Request::ForgetHook(HostHook { node, name }))
+        }
+        _ => Err(bad("usage: HOOK SET {json}, HOOK CLEAR name or HOOK FORGET name node")),
     }
 }
 

@@ -8,6 +8,7 @@ use mio::{Token, Waker};
 use pickbox_types::cuts::{PauseAnswer, PauseMessage, PauseStep};
 use pickbox_types::files::{FileAnswer, FileQuery, Transaction};
 use pickbox_types::forget::{ForgetMode, ForgetReport};
+use pickbox_types::hook_roster::HostHook;
 use pickbox_types::hook_status::HookStatus;
 use pickbox_types::name::RelPath;
 use pickbox_types::requests::{ConflictKey, HoldChoice};
@@ -124,7 +125,7 @@ pub enum Request {
     /// Explain the state of a path, on this node and on the others.
     Why(RelPath),
     /// List the rules by pattern.
-    Rules,
+    Rules(Freshness),
     /// Change the rules by pattern; answered when the change is committed.
     ChangeRules(RuleChange),
     /// Lists the services.
@@ -139,6 +140,8 @@ pub enum Request {
     SetHook(Box<HookStatus>),
     /// Forget the hook with this name.
     ClearHook(String),
+    /// `HOOK FORGET`: a host is no longer meant to have a hook.
+    ForgetHook(HostHook),
     /// Create a mirror token, or revoke a mirror.
     Mirror(MirrorRequest),
 }
@@ -229,7 +232,7 @@ impl Request {
             | Self::Wait { .. }
             | Self::Why(_)
             | Self::Forget(_, ForgetMode::DryRun)
-            | Self::Rules
+            | Self::Rules(_)
             | Self::Services(_)
             | Self::Token(TokenRequest::List) => false,
             Self::Forward(_)
@@ -248,6 +251,7 @@ impl Request {
             | Self::Forget(_, ForgetMode::Remove)
             | Self::SetHook(_)
             | Self::ClearHook(_)
+            | Self::ForgetHook(_)
             | Self::Mirror(_)
             | Self::Decide(..) => true,
         }

@@ -152,6 +152,7 @@ fn say(request: &Request, form: Form) -> String {
         }
         Request::Mirror(request) => request.to_string(),
         Request::ClearHook(name) => format!("HOOK CLEAR {name}"),
+        Request::ForgetHook(hook) => format!("HOOK FORGET {} {}", hook.name, hook.node),
         Request::Forget(path, mode) => {
             let option = if *mode == ForgetMode::DryRun { "+dry-run " } else { "" };
             format!("FORGET {option}{}", say_path(path).replacen('+', "\\x2b", 1))
@@ -160,8 +161,7 @@ fn say(request: &Request, form: Form) -> String {
         Request::Held => "HELD".into(),
         Request::HeldFiles(id, skip) => format!("HELD FILES {id} {skip}"),
         Request::IgnoredFiles(skip) => format!("IGNORED {skip}"),
-        Request::Rules if form == Form::Json => "RULE LIST json".into(),
-        Request::Rules => "RULE LIST".into(),
+        Request::Rules(freshness) => say_rule_list(*freshness, form),
         Request::Services(freshness) => crate::protocol::services::list_line(*freshness).into(),
         Request::ChangeService(change) => crate::protocol::services::line(change),
         Request::PauseService(message) => crate::protocol::services::pause_line(message),
@@ -174,6 +174,11 @@ fn say(request: &Request, form: Form) -> String {
 fn say_limits(timeout: Duration, below: &RelPath) -> String {
     let path = if below.is_root() { String::new() } else { format!(" path {}", say_path(below)) };
     format!(" timeout {}{path}", timeout.as_secs())
+}
+
+fn say_rule_list(freshness: Freshness, form: Form) -> String {
+    let local = if freshness == Freshness::Local { "LOCAL " } else { "" };
+    format!("{local}RULE LIST{}", if form == Form::Json { " json" } else { "" })
 }
 
 fn say_look(look: &Lookup) -> String {

@@ -58,6 +58,7 @@ fn escape_node(node: &mut NodeStatus) {
     escape(node.late.iter_mut().flat_map(|late| &mut late.detail));
     escape(node.overwrites.iter_mut().map(|held| &mut held.id));
     escape(&mut node.forgetting.waits);
+    escape(&mut node.missing_hooks);
     for hook in &mut node.hooks {
         escape(hook.failure.iter_mut().map(|failure| &mut failure.text).chain([&mut hook.name]));
     }

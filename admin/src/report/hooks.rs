@@ -37,9 +37,17 @@ impl NodeReport {
         self.vitals.as_ref().map_or(&[], |vitals| vitals.hooks.as_slice())
     }
 
+    /// Whether one of its hooks is known only because the cluster remembers it.
+    #[must_use]
+    pub fn lacks(&self, hook: &HookStatus) -> bool {
+        hook.state == HookState::Stopped
+            && self.vitals.as_ref().is_some_and(|it| it.missing_hooks.contains(&hook.name))
+    }
+
     fn hook_row(&self, hook: &HookStatus) -> Vec<String> {
         let state = match hook.state {
             _ if self.reached != Reached::Yes => "unknown",
+            _ if self.lacks(hook) => "missing",
             HookState::Idle | HookState::Pending if hook.failure.is_some() => "failed",
             HookState::Idle | HookState::Pending if hook.is_looping => "looping",
             state => state_word(state),

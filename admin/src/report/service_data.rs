@@ -129,12 +129,14 @@ mod tests {
     use super::*;
     use crate::report::status::tests::healthy;
 
-    /// The writer is node1. node2 has its last entry; node3 lacks it, and is no standby any more.
+    /// The writer is node1. node2 has its last entry; node3 lacks it, and is no standby any more if that is an old one.
     fn report(unsent_ms: u64, writer: WriterProgress) -> StatusReport {
         report_with(CutMode::Off, unsent_ms, writer)
     }
 
     fn report_with(cuts: CutMode, unsent_ms: u64, writer: WriterProgress) -> StatusReport {
+        let standbys =
+            if writer.commits.is_empty() { vec!["node2", "node3"] } else { vec!["node2"] };
         let (mut report, of) = (healthy(), |shown_index| ServiceProgress {
             shown_index,
             ..ServiceProgress::default()
@@ -150,7 +152,7 @@ mod tests {
             writer: "node1".to_owned(),
             is_service: true,
             is_running: true,
-            standbys: vec!["node2".to_owned()],
+            standbys: standbys.into_iter().map(str::to_owned).collect(),
             service: Some(ServiceRecord {
                 hosts,
                 turns: vec![Turn { cuts, ..Turn::default() }],

@@ -98,6 +98,7 @@ pub fn trouble_words(trouble: HostTrouble) -> &'static str {
         HostTrouble::NotReady => "the directory cannot be brought up to date there",
         HostTrouble::FailedToStart => "the last start there failed",
         HostTrouble::LeftBehind => "it has not caught up since it ran the service",
+        HostTrouble::Replaced => "the service has not run there since the host was replaced",
     }
 }
 

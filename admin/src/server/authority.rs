@@ -35,7 +35,7 @@ impl Request {
             | Self::Held
             | Self::HeldFiles(..)
             | Self::IgnoredFiles(_)
-            | Self::Rules
+            | Self::Rules(_)
             | Self::Services(_)
             | Self::Why(_) => Need::Read,
             // Listing join tokens too: who may join, and for how long, concerns only those who decide it.
@@ -56,6 +56,7 @@ impl Request {
             | Self::Forget(..)
             | Self::SetHook(_)
             | Self::ClearHook(_)
+            | Self::ForgetHook(_)
             | Self::Mirror(_)
             | Self::Decide(..) => Need::Trust,
         }
@@ -234,6 +235,7 @@ mod tests {
         ("IGNORED", "omtr----"),
         (r#"HOOK SET {"name":"a","path":"b"}"#, "omt-----"),
         ("HOOK CLEAR a", "omt-----"),
+        ("HOOK FORGET a b", "omt-----"),
         ("APPROVE node1-1", "omt-----"),
         ("REJECT all", "omt-----"),
         ("SERVICE LIST", "omtr----"),
@@ -243,6 +245,7 @@ mod tests {
         ("RULE SET open=skip a", "omt-----"),
         ("RULE UNSET all a", "omt-----"),
         ("RULE CLAIM 7 /a", "omt-----"),
+        ("RULE RESTORE writer=a /a", "omt-----"),
     ];
 
     /// Source: fault 91 and the design of the admin port: reading how a node is is open to this host,

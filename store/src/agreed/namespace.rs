@@ -10,6 +10,7 @@ use crate::files::FileRefusal;
 use crate::history_rows::{
     BY_TIME, HistoryFilter, HistoryKey, HistoryRow, PRUNE_ROWS_MAX, Reason, keys_of,
 };
+use crate::hook_roster::RosterChange;
 use crate::index::IndexError;
 use crate::index::once_keys::claim_key;
 use crate::index::state::State;
@@ -143,6 +144,7 @@ impl<'a, 't> Namespace<'a, 't> {
             }
             Op::Mirror(change) => Ok(Outcome::Mirrors(self.change_mirrors(change)?)),
             Op::Service(change) => Ok(self.change_service(change)),
+            Op::Hooks(change) => Ok(self.change_roster(change)),
             Op::Cut(part) => self.cut(part),
             Op::Snapshot(change) => self.change_snapshots(change),
             Op::PruneChanges { before_wall_ms, rows_max } => {
@@ -320,6 +322,17 @@ impl<'a, 't> Namespace<'a, 't> {
         let has_expired = matches!(asked, LockOp::Expire { .. });
         self.services_follow_locks(if has_expired { TurnEnd::Lost } else { TurnEnd::Released });
         Ok(held.map_or(Outcome::Transacted, |token| Outcome::Locked { token }))
+    }
+
+    /// A node that is leaving can still propose, but no longer speaks for the host of its name.
+    fn change_roster(&mut self, change: &RosterChange) -> Outcome {
+        let members = &self.state.members;
+        let is_member = members.members.is_empty() || members.get(self.context.origin).is_some();
+        if is_member && self.context.level >= Level::SERVICES {
+            let origin = self.origin_node();
+            self.state.hooks.apply(change, &origin);
+        }
+        Outcome::Nothing
     }
 
     fn change_mirrors(

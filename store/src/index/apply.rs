@@ -10,6 +10,7 @@ use crate::agreed::payload;
 use crate::agreed::{ChangeContext, Effects, Namespace};
 use crate::op::{Change, Op, Outcome};
 use crate::sessions::Verdict;
+use crate::turnover::Turnover;
 
 /// The result of one entry.
 #[derive(Clone, Debug, PartialEq)]
@@ -98,9 +99,11 @@ impl Index {
     }
 
     fn set_members(&mut self, members: &Members) -> EntryResult {
+        let turnover = Turnover { before: &self.state.members, after: members };
+        self.state.services.follow_members(|node| turnover.fate(node));
+        self.state.hooks.follow_members(|node| turnover.fate(node));
         self.state.members = members.clone();
         self.state.sessions.retain(members);
-        self.state.services.keep_hosts(|node| members.members.iter().any(|it| it.name == node));
         self.state.epoch = u32::try_from(members.epoch.get()).unwrap_or(u32::MAX);
         EntryResult::Members
     }

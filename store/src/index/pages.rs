@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::error::IndexError;
 use super::tables::{self, LIVE, STATE};
 use super::{Index, STATE_ROW, state::State};
+use crate::hook_roster::ROSTER_BYTES_MAX;
 use crate::kept_cuts::KEPT_CUTS_BYTES_MAX;
 use crate::mirrors::MIRRORS_BYTES_MAX;
 use crate::record::FileId;
@@ -26,13 +27,14 @@ pub(crate) const PAGE_MAGIC: [u8; 4] = *b"PBNP";
 pub(crate) const PAGE_FORMAT: u16 = 3;
 /// Length of the magic bytes, the format and the checksum.
 pub(crate) const PAGE_HEAD_BYTES: usize = 10;
-/// Maximum size of a row. The largest is the state row with its locks, rules, snapshots, services and mirrors.
+/// Maximum size of a row. The largest is the state row with its locks, rules, snapshots, services, hooks and mirrors.
 pub(crate) const ROW_BYTES_MAX: usize =
-    256 * 1024 + MIRRORS_BYTES_MAX + SERVICES_BYTES_MAX + KEPT_CUTS_BYTES_MAX;
+    256 * 1024 + MIRRORS_BYTES_MAX + SERVICES_BYTES_MAX + KEPT_CUTS_BYTES_MAX + ROSTER_BYTES_MAX;
 /// Upper bound for the size of a [`PageInfo`].
 const PAGE_INFO_BYTES_MAX: usize = 64;
 
-const _: () = assert!(PAGE_HEAD_BYTES + ROW_BYTES_MAX < PAGE_BYTES_MAX / 2);
+// A page ends when the largest row might not fit, and should be a third full by then.
+const _: () = assert!(PAGE_HEAD_BYTES + ROW_BYTES_MAX < PAGE_BYTES_MAX / 3 * 2);
 
 /// The agreed state at one position. Entries applied later do not change it. The database file cannot reuse the pages
 /// that a snapshot shows, so do not keep it for long.

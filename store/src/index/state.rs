@@ -11,6 +11,7 @@ use super::tables::{decode, encode};
 use crate::agreed::level::{self, EDITIONS, Level};
 use crate::content_id::ContentId;
 use crate::digest::Digest;
+use crate::hook_roster::HookRoster;
 use crate::kept_cuts::KeptCuts;
 use crate::locks::Locks;
 use crate::mirrors::MirrorSet;
@@ -122,6 +123,9 @@ pub(crate) struct State {
     /// The records of the services.
     #[serde(skip)]
     pub(crate) services: Services,
+    /// The hooks that each host is meant to have.
+    #[serde(skip)]
+    pub(crate) hooks: HookRoster,
     /// The digest of the steps of unfinished cuts.
     #[serde(skip)]
     pub(crate) cut_digest: Digest,
@@ -154,6 +158,7 @@ impl Default for State {
             mirrors: Arc::default(),
             mirrors_hash: None,
             services: Services::default(),
+            hooks: HookRoster::default(),
             cut_digest: Digest::default(),
         }
     }
@@ -195,7 +200,7 @@ impl State {
             row.extend(encode(&self.last_forget)?);
             if self.format >= SERVICES_FORMAT {
                 row.extend(encode(&(&self.services, self.cut_digest))?);
-                row.extend(encode(self.snapshots.cuts())?);
+                row.extend(encode(&(self.snapshots.cuts(), &self.hooks))?);
             }
             if self.mirrors_hash.is_some() {
                 row.extend(encode(self.mirrors.as_ref())?);
@@ -224,7 +229,7 @@ impl State {
             if format >= SERVICES_FORMAT {
                 ((state.services, state.cut_digest), rest) =
                     postcard::take_from_bytes(rest).map_err(|_| IndexError::Corrupt(WHAT))?;
-                (cuts, rest) =
+                ((cuts, state.hooks), rest) =
                     postcard::take_from_bytes(rest).map_err(|_| IndexError::Corrupt(WHAT))?;
             }
             if !rest.is_empty() {

@@ -101,6 +101,15 @@ impl HookStatus {
         all.into_iter().filter_map(|(kind, holds)| holds.then_some(kind)).collect()
     }
 
+    /// Whether it has done its job on its host: its command has succeeded, or its runner is watching the status.
+    #[must_use]
+    pub fn has_run(&self) -> bool {
+        match self.trigger {
+            HookTrigger::Changes => self.done_index > 0,
+            HookTrigger::Status => self.state == HookState::Idle,
+        }
+    }
+
     /// Whether a person has to look at it.
     #[must_use]
     pub fn is_failing(&self) -> bool {

@@ -110,6 +110,9 @@ pub struct NodeStatus {
     /// problems.
     #[serde(default)]
     pub services: Vec<ServiceProgress>,
+    /// The names of the [`Self::hooks`] that its host lacks, or has not run since it was replaced. Not reported up to 0.4.0.
+    #[serde(default)]
+    pub missing_hooks: Vec<String>,
 }
 
 /// The levels that a node uses and supports.
@@ -316,6 +319,7 @@ impl NodeStatus {
             mirror_sign_offs: store.mirror_contacts.iter().map(|it| it.has_signed_off).collect(),
             unreleased: store.unreleased.clone(),
             services: store.services.clone(),
+            missing_hooks: store.missing_hooks.clone(),
             ..Self::default()
         }
         .with_alarms(store.alarms.clone())
@@ -331,6 +335,8 @@ impl NodeStatus {
         service_lag::bound(&mut self.services);
         self.transfers = bounded_transfers(&self.transfers);
         hook_status::bound(&mut self.hooks);
+        self.missing_hooks.retain(|name| hook_status::is_hook_name(name));
+        self.missing_hooks.truncate(hook_status::HOOKS_MAX);
         mirror_status::bound(&mut self.mirrors);
         if let Some(history) = &mut self.history {
             history.gaps.truncate(GAPS_MAX);

@@ -14,6 +14,7 @@ use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::cut_part::CutPart;
 use crate::files::{FileRefusal, Step, Transaction};
 use crate::history_rows::HistoryKey;
+use crate::hook_roster::RosterChange;
 use crate::level::Level;
 use crate::locks::LockOp;
 use crate::mirrors::{MirrorChange, MirrorRefusal};
@@ -291,6 +292,8 @@ pub enum Op {
     Service(ServiceChange),
     /// A part of a cut. If it is refused, the operations after it in the change are skipped.
     Cut(CutPart),
+    /// Changes the roster of hooks.
+    Hooks(RosterChange),
 }
 
 /// What the origin of an operation knows, and the log cannot find out.
@@ -317,7 +320,7 @@ impl Op {
     pub fn level(&self) -> Level {
         match self {
             Self::Raise(to) => *to,
-            Self::Service(_) | Self::Cut(_) => Level::SERVICES,
+            Self::Service(_) | Self::Cut(_) | Self::Hooks(_) => Level::SERVICES,
             Self::Rule(change) => change.level(),
             Self::Snapshot(change) => change.level(),
             Self::Untrack { .. } | Self::Note(Note::MovedIn | Note::Existing(_)) => Level::UNTRACK,

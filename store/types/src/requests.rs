@@ -10,6 +10,7 @@ use crate::cuts::{PauseAnswer, PauseMessage};
 use crate::files::{FileAnswer, FileQuery, NoVersion};
 use crate::forget::{ForgetMode, ForgetReport};
 use crate::history_rows::HistoryKey;
+use crate::hook_roster::HostHook;
 use crate::hook_status::HookStatus;
 use crate::ignored::RuleRef;
 use crate::mirrors::{MirrorQuery, MirrorRefusal, MirrorSet};
@@ -169,6 +170,8 @@ pub enum Query {
     SetHook(Box<HookStatus>),
     /// Forget the hook with this name.
     ClearHook(String),
+    /// Take a hook of any host out of the roster.
+    ForgetHook(HostHook),
     /// A request about mirrors.
     Mirrors(MirrorQuery),
 }

@@ -14,6 +14,7 @@ use crate::files::Index;
 use crate::locks::Locks;
 use crate::name::RelPath;
 use crate::rules::RuleSet;
+use crate::turnover::HostFate;
 
 pub use self::change::{ServiceAction, ServiceChange, ServiceRefusal, TurnReport};
 pub use self::record::{
@@ -129,12 +130,10 @@ impl Services {
         self.trim();
     }
 
-    /// Forgets the hosts that have left the cluster.
-    pub fn keep_hosts(&mut self, is_member: impl Fn(&str) -> bool) {
+    /// Takes up a change of the members.
+    pub fn follow_members(&mut self, fate: impl Fn(&str) -> HostFate) {
         for record in &mut self.0 {
-            record.hosts.retain(|node, _| is_member(node));
-            record.restarted.retain(|node| is_member(node));
-            record.without_readers.retain(|node| is_member(node));
+            record.follow_members(&fate);
         }
         self.trim();
     }

@@ -127,6 +127,8 @@ pub struct StoreStatus {
     pub scrub: Option<ScrubReport>,
     /// The hooks on this host, by name.
     pub hooks: Vec<HookStatus>,
+    /// The names of those that the host lacks, or has not run since it was replaced.
+    pub missing_hooks: Vec<String>,
     /// All listed mirrors, by name, with what this node has heard of them.
     pub mirrors: Vec<MirrorStatus>,
     /// Its latest contact with each of them.

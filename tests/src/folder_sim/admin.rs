@@ -3,6 +3,7 @@
 mod answers;
 mod draws;
 mod followers;
+mod hooks;
 mod jobs;
 mod mirror_list;
 mod requests;
@@ -47,6 +48,8 @@ pub(super) struct Admin {
     recoveries: u64,
     /// Whether it is waiting for a restore, an undo or an export.
     is_in_job: bool,
+    /// What it knows of the hooks.
+    hooks: hooks::HookLedger,
     /// The mirror, once it has run.
     mirror: Option<followers::MirrorHost>,
     /// The contents that must leave all disks, each with the length of the log that says so.
@@ -86,6 +89,7 @@ impl Admin {
             last_number,
             answers,
             is_in_job,
+            hooks: self.hooks.without_log(),
             recoveries: self.recoveries + 1,
             ..Self::default()
         };

@@ -27,6 +27,7 @@ pub(super) const KINDS: &[&str] = &[
     "judged: a past tree",
     "judged: a lock",
     "judged: a key",
+    "judged: a remembered hook",
     "judged: the sign-off of a mirror",
     "judged: a forgotten content",
 ];

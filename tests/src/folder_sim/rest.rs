@@ -412,6 +412,7 @@ impl World {
         self.check_lone_writers()?;
         self.check_folders_at_rest()?;
         self.check_forgotten()?;
+        self.check_hooks()?;
         self.check_histories()?;
         self.check_nothing_is_lost()
     }

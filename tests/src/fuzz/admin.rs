@@ -81,7 +81,7 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         "TOKEN REVOKE 0123456789abcdef".to_owned(),
         "ROTATE_KEY".to_owned(),
         "WAIT 7 all timeout 5 path a b".to_owned(),
-        "HOOK CLEAR a".to_owned(),
+        "HOOK CLEAR a".to_owned(), "HOOK FORGET a node2".to_owned(),
         "AUTH a-secret-of-sixteen".to_owned(),
         "SESSION".to_owned(),
         "HELP".to_owned(),

@@ -82,6 +82,7 @@ fn check(change: &Change) {
             | Op::Note(_)
             | Op::Rule(_)
             | Op::Service(_)
+            | Op::Hooks(_)
             | Op::Snapshot(_)
             | Op::Forget(_)
             | Op::PruneChanges { .. }

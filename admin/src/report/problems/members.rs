@@ -3,7 +3,7 @@
 use pickbox_types::alarm::Alarm;
 use pickbox_types::node_status::{NodeStatus, OverdueWork, WorkKind};
 
-use super::{Problem, ProblemKind, of_hook};
+use super::{Problem, ProblemKind, of_hooks};
 use crate::report::node_report::{NodeReport, Reached};
 use crate::report::status::{MemberReport, MemberRole, StatusReport};
 use crate::text::table::bytes_words;
@@ -134,7 +134,7 @@ fn reported(name: &str, vitals: &NodeStatus) -> Vec<Problem> {
         );
         all.push(Problem::new(ProblemKind::DiskLow, name, text));
     }
-    all.extend(vitals.hooks.iter().flat_map(|hook| of_hook(name, hook)));
+    all.extend(of_hooks(name, vitals));
     all
 }
 

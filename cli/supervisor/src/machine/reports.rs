@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use pickbox_store::files::Index;
 use pickbox_store::services::{
-    MoveFailure, ServiceAction, ServiceOrder, ServiceRecord, TurnPhase, TurnReport,
+    HostTrouble, MoveFailure, ServiceAction, ServiceOrder, ServiceRecord, TurnPhase, TurnReport,
 };
 
 use super::{Context, Effect, Progress, Time};
@@ -38,7 +38,10 @@ impl Reports {
         let news = self.news(record, lock.token, progress);
         let mut due: Vec<_> =
             news.into_iter().map(|it| ServiceAction::Report(lock.token, it)).collect();
-        if !record.hosts.contains_key(&context.assignment.node) {
+        if matches!(
+            record.hosts.get(&context.assignment.node),
+            None | Some(Some(HostTrouble::Replaced))
+        ) {
             due.push(ServiceAction::Stand { name: context.assignment.name.clone(), trouble: None });
         }
         if context.readings.now >= self.made_at + AGAIN {

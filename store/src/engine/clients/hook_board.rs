@@ -1,6 +1,6 @@
 //! The latest report of each hook on this host. Times are milliseconds of this run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pickbox_raft::core::ids::Index as LogIndex;
 
@@ -11,6 +11,9 @@ use crate::hook_status::{
 };
 use crate::name::RelPath;
 use crate::why::cut_to;
+
+/// Most removals that wait for a majority. A further hook counts as missing, and has to be removed again.
+const REMOVED_MAX: usize = 4 * HOOKS_MAX;
 
 #[derive(Debug)]
 struct KnownHook {
@@ -47,6 +50,8 @@ fn last_change(status: &HookStatus, changes: &RecentChanges) -> LogIndex {
 #[derive(Debug, Default)]
 pub(super) struct HookBoard {
     hooks: BTreeMap<String, KnownHook>,
+    /// The hooks that were removed on purpose, until the log has that.
+    removed: BTreeSet<String>,
     /// When the time was last looked at.
     now_ms: u64,
     is_unsaved: bool,
@@ -54,12 +59,16 @@ pub(super) struct HookBoard {
 
 impl HookBoard {
     /// The hooks that a former run stored. They are pending until their runners report, or are late.
-    pub(super) fn of(stored: Vec<HookStatus>, changes: &RecentChanges) -> Self {
+    pub(super) fn of(
+        stored: Vec<HookStatus>,
+        removed: BTreeSet<String>,
+        changes: &RecentChanges,
+    ) -> Self {
         let known = |status: HookStatus| {
             let (name, last) = (status.name.clone(), last_change(&status, changes));
             (name, KnownHook::new(HookStatus { state: HookState::Pending, ..status }, 0, last))
         };
-        Self { hooks: stored.into_iter().map(known).collect(), ..Self::default() }
+        Self { hooks: stored.into_iter().map(known).collect(), removed, ..Self::default() }
     }
 
     /// Takes a report. Returns false if there is no room for another hook.
@@ -80,14 +89,38 @@ impl HookBoard {
             cut_to(&mut failure.text, FAILURE_BYTES_MAX);
         }
         self.is_unsaved |= status.needs_saving(former.map(|hook| &hook.status));
+        self.is_unsaved |= !status.is_transient && self.removed.remove(&status.name);
         let same = former.filter(|hook| hook.status.path == status.path);
         let last = same.map_or_else(|| last_change(&status, changes), |hook| hook.changed);
         self.hooks.insert(status.name.clone(), KnownHook::new(status, now_ms, last));
         true
     }
 
-    pub(super) fn clear(&mut self, name: &str) {
-        self.is_unsaved |= self.hooks.remove(name).is_some_and(|hook| !hook.status.is_transient);
+    /// Removes a hook. `may_be_listed` says whether the roster may have it even without a report.
+    pub(super) fn clear(&mut self, name: &str, may_be_listed: bool) {
+        let is_lasting =
+            self.hooks.remove(name).map_or(may_be_listed, |hook| !hook.status.is_transient);
+        self.is_unsaved |= is_lasting;
+        if is_lasting && self.removed.len() < REMOVED_MAX {
+            self.removed.insert(name.to_owned());
+        }
+    }
+
+    /// The removals that the log may lack.
+    pub(super) fn removed(&self) -> &BTreeSet<String> {
+        &self.removed
+    }
+
+    /// The roster no longer has these hooks.
+    pub(super) fn confirm_removals(&mut self, names: &BTreeSet<String>) {
+        for name in names {
+            self.is_unsaved |= self.removed.remove(name);
+        }
+    }
+
+    /// The latest reports.
+    pub(super) fn reports(&self) -> impl Iterator<Item = &HookStatus> {
+        self.hooks.values().map(|hook| &hook.status)
     }
 
     /// Notes which hooks an entry concerns. `changes` must still have its changes.
@@ -156,8 +189,7 @@ impl HookBoard {
 
     /// The hooks to store, if the stored ones are out of date.
     pub(super) fn unsaved(&self) -> Option<Vec<&HookStatus>> {
-        let all = self.hooks.values().map(|hook| &hook.status);
-        self.is_unsaved.then(|| all.filter(|status| !status.is_transient).collect())
+        self.is_unsaved.then(|| self.reports().filter(|status| !status.is_transient).collect())
     }
 
     pub(super) fn mark_saved(&mut self) {
@@ -195,7 +227,7 @@ mod tests {
     fn a_hook_stops_when_its_reports_end_but_not_while_the_daemon_is_frozen() {
         use HookState::{Idle, Pending, Stopped};
         let changes = RecentChanges::default();
-        let mut board = HookBoard::of(vec![hook("a")], &changes);
+        let mut board = HookBoard::of(vec![hook("a")], BTreeSet::new(), &changes);
         board.set(HookStatus { is_transient: true, ..hook("b") }, 0, &changes);
         for now_ms in [0, 10, 11, 12].map(|count| count * REPORT_EVERY_MS) {
             assert_eq!(states(&mut board, now_ms), [Pending, Idle], "{now_ms}");
@@ -224,9 +256,9 @@ mod tests {
             assert_eq!(board.unsaved().map(|hooks| hooks.len()), stored, "{status:?}");
             board.mark_saved();
         }
-        board.clear("b");
+        board.clear("b", false);
         assert_eq!(board.unsaved(), None);
-        board.clear("a");
+        board.clear("a", false);
         assert_eq!(board.unsaved(), Some(Vec::new()));
     }
 

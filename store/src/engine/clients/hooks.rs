@@ -1,5 +1,7 @@
 //! Takes the reports of hooks, and stores them for the next run.
 
+use std::collections::BTreeSet;
+
 use crate::engine::clients::hook_board::HookBoard;
 use crate::engine::disk::state_file::{self, Survives};
 use crate::engine::fatal::Fatal;
@@ -9,14 +11,22 @@ use crate::hook_status::HookStatus;
 use crate::name::RelPath;
 use crate::record::{Body, FileId};
 
-/// The file of the state directory with the hooks that are not transient.
+/// The file of the state directory with the hooks that are not transient, and the removals that the log may lack.
 const HOOKS_FILE: &str = "hook-reports";
 
 impl Engine {
     /// Reads the hooks of the former run.
     pub(in crate::engine) fn load_hooks(&mut self) -> Result<(), Fatal> {
-        match state_file::load(&self.disk.state.dir()?, HOOKS_FILE)? {
-            Some(stored) => self.clients.hooks = HookBoard::of(stored, &self.clients.changes),
+        let dir = self.disk.state.dir()?;
+        let mut stored = state_file::load(&dir, HOOKS_FILE)?;
+        if stored.is_none() {
+            // Up to 0.4.0, the file ends after the hooks.
+            stored = state_file::load(&dir, HOOKS_FILE)?.map(|hooks| (hooks, BTreeSet::new()));
+        }
+        match stored {
+            Some((hooks, removed)) => {
+                self.clients.hooks = HookBoard::of(hooks, removed, &self.clients.changes);
+            }
             None => log::error!("event=hooks_damaged file={HOOKS_FILE}"),
         }
         Ok(())
@@ -27,12 +37,16 @@ impl Engine {
             return Answer::TooManyHooks;
         }
         self.save_hooks();
+        self.update_roster();
         Answer::HookNoted
     }
 
     pub(super) fn clear_hook(&mut self, name: &str) -> Answer {
-        self.clients.hooks.clear(name);
+        let may_be_listed =
+            !self.is_live() || self.index.hook_roster().has(self.listed_name(), name);
+        self.clients.hooks.clear(name, may_be_listed);
         self.save_hooks();
+        self.update_roster();
         Answer::HookNoted
     }
 
@@ -55,9 +69,10 @@ impl Engine {
     }
 
     /// Writes the hooks if that is needed. After a failure, the next report tries again.
-    fn save_hooks(&mut self) {
+    pub(super) fn save_hooks(&mut self) {
         let Some(hooks) = self.clients.hooks.unsaved() else { return };
-        let save = |dir| state_file::save(&dir, HOOKS_FILE, &hooks, Survives::PowerCut);
+        let stored = (hooks, self.clients.hooks.removed());
+        let save = |dir| state_file::save(&dir, HOOKS_FILE, &stored, Survives::PowerCut);
         match self.disk.state.dir().map_err(Into::into).and_then(save) {
             Ok(()) => self.clients.hooks.mark_saved(),
             Err(error) => {

@@ -19,6 +19,7 @@ mod flush;
 pub(super) mod flush_waits;
 mod hindered;
 mod hook_board;
+mod hook_roster;
 mod hooks;
 mod large_transactions;
 mod lock_clocks;
@@ -53,6 +54,7 @@ use self::barriers::Barriers;
 use self::content_reads::ContentReads;
 use self::draft_files::Drafts;
 use self::hook_board::HookBoard;
+use self::hook_roster::RosterReport;
 use self::lock_clocks::LockClocks;
 use self::mirror_board::MirrorBoard;
 use self::read_queue::ReadQueue;
@@ -68,6 +70,7 @@ pub(super) struct Clients {
     pub(super) drafts: Drafts,
     pub(super) changes: RecentChanges,
     hooks: HookBoard,
+    roster_report: RosterReport,
     mirrors: MirrorBoard,
     /// The request that waits for the next change of the mirrors.
     mirror_follower: Option<Request>,
@@ -83,6 +86,7 @@ impl Clients {
             drafts: Drafts::default(),
             changes: RecentChanges::default(),
             hooks: HookBoard::default(),
+            roster_report: RosterReport::Allowed(0),
             mirrors: MirrorBoard::default(),
             mirror_follower: None,
             lock_clocks: LockClocks::default(),

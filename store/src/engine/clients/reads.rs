@@ -147,6 +147,10 @@ impl Engine {
                 return self.answer_service_request(request);
             }
             Query::Forget(..) => return self.forget_request(request),
+            Query::ForgetHook(hook) => {
+                self.forget_hook(hook.clone(), request);
+                return Ok(());
+            }
             Query::Resolve { .. } => return self.resolve(request),
             // A change waits for the read too, because another node may have raised the level a moment ago.
             Query::Rules | Query::ChangeRules(_) | Query::Mirrors(_) => {

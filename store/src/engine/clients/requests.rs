@@ -60,6 +60,7 @@ impl Engine {
             | Query::Rules
             | Query::Services
             | Query::Forget(..)
+            | Query::ForgetHook(_)
             | Query::ChangeRules(_)
             | Query::Resolve { .. } => self.read(request)?,
             Query::ChangeService(_) => self.service_change_request(request)?,

@@ -12,6 +12,7 @@ impl Engine {
         self.drafts_tick();
         self.count_locks();
         self.clients.hooks.pass_time(now_ms);
+        self.update_roster();
         self.mirrors_tick();
         self.clients.reads.refuse_late(now_ms, applied);
         self.clients.barriers.decisions.give_up(|sent| sent.until_ms <= now_ms);
@@ -30,6 +31,7 @@ impl Engine {
             hooks,
             mirrors,
             mirror_follower: _,
+            roster_report: _,
             lock_clocks,
         } = &self.clients;
         let waits = content_reads.is_active()
@@ -41,6 +43,7 @@ impl Engine {
             drafts.due_ms(),
             changes.due_ms(),
             hooks.due_ms(),
+            self.roster_deadline(),
             mirrors.due_ms(),
             lock_clocks.due_ms(),
         ]

@@ -612,6 +612,7 @@ fn a_decision_is_not_sent_to_an_older_node() {
             status.mirror_sign_offs,
             status.unreleased,
             status.services,
+            status.missing_hooks,
         );
         bytes.truncate(bytes.len() - postcard::to_allocvec(&later).unwrap().len());
     });

@@ -3,7 +3,9 @@
 use rustix::fs::{XattrFlags, setxattr};
 
 use super::fleet::{Fleet, rel, share};
-use crate::engine::ports::{Answer, Query};
+use crate::agreed::level::Level;
+use crate::engine::disk::state_file::{self, Survives};
+use crate::engine::ports::{Answer, Query, Scope};
 use crate::hook_status::{HookState, HookStatus, REPORT_EVERY_MS};
 
 fn applied(fleet: &mut Fleet) -> u64 {
@@ -63,4 +65,46 @@ fn a_hook_whose_runner_does_not_return_after_a_crash_is_stopped() {
         fleet.pass(0, REPORT_EVERY_MS);
     }
     assert_eq!(states(&mut fleet), [("reload".to_owned(), HookState::Stopped)]);
+}
+
+#[test]
+fn a_hook_is_missed_when_its_report_is_lost_but_not_after_its_removal() {
+    let mut fleet = Fleet::new(1);
+    share(&mut fleet, 0, "conf", "one");
+    for name in ["reload", "removed", "transient"] {
+        report(&mut fleet, name);
+    }
+    // They are older than the level that remembers them.
+    fleet.put(0, Level::SERVICES);
+    fleet.raise(0);
+    assert_eq!(fleet.hosts[0].engine().index.level(), Level::SERVICES);
+    let rest = |fleet: &mut Fleet| {
+        for _ in 0..3 {
+            fleet.pass(0, 1_000);
+            fleet.settle();
+        }
+    };
+    rest(&mut fleet);
+    let before = applied(&mut fleet);
+    report(&mut fleet, "reload");
+    rest(&mut fleet);
+    assert_eq!(applied(&mut fleet), before, "a repeated report is no entry");
+
+    fleet.ask(0, Query::SetPause(Scope::Here, Some("no writes".to_owned())));
+    fleet.ask(0, Query::ClearHook("removed".to_owned()));
+    fleet.kill(0);
+    fleet.start(0);
+    rest(&mut fleet);
+    assert_eq!(hooks(&mut fleet).len(), 1);
+    fleet.ask(0, Query::SetPause(Scope::Here, None));
+    rest(&mut fleet);
+
+    // The file as 0.4.0 writes it, with another hook.
+    let other = vec![HookStatus { name: "other".to_owned(), ..HookStatus::default() }];
+    let state = fleet.hosts[0].engine().disk.state.dir().unwrap();
+    state_file::save(&state, "hook-reports", &other, Survives::Kill).unwrap();
+    fleet.hosts[0].engine().load_hooks().unwrap();
+    rest(&mut fleet);
+    let status = fleet.hosts[0].engine().store_status().unwrap();
+    assert_eq!((status.hooks.len(), status.missing_hooks), (2, vec!["reload".to_owned()]));
 }

@@ -51,6 +51,8 @@ pub enum ServiceAction {
     Restored,
     /// Whether nothing but the service reads its files on this host, so that their former versions may be patched.
     NoReaders(bool),
+    /// This node is no longer meant to have the service. A supervisor that runs there enters it again.
+    Forget(String),
 }
 
 /// What the writer reports of its turn.

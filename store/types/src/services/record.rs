@@ -8,6 +8,7 @@ use super::{ServiceAction, ServiceEntry, ServiceRefusal, TurnReport};
 use crate::cuts::CutMode;
 use crate::files::Index;
 use crate::name::RelPath;
+use crate::turnover::HostFate;
 use crate::writers::Writer;
 
 /// The turns that a record keeps.
@@ -42,6 +43,8 @@ pub struct ServiceRecord {
     pub without_readers: BTreeSet<String>,
     /// The latest runs of entries at which its directory is a cut, the oldest first.
     pub cut_runs: Vec<CutRun>,
+    /// The hosts that a forced recovery has dropped. They are expected to have it again when they return.
+    pub lost_hosts: BTreeSet<String>,
 }
 
 /// The most runs of cuts that a record remembers.
@@ -113,6 +116,8 @@ pub enum HostTrouble {
     FailedToStart,
     /// Another host has taken over without this one's last changes.
     LeftBehind,
+    /// The host was replaced, and no supervisor has reported there since. The locks of the former one may still be held.
+    Replaced,
 }
 
 /// The time for which one host had a service.
@@ -329,6 +334,30 @@ impl ServiceRecord {
         }
     }
 
+    pub(super) fn follow_members(&mut self, fate: impl Fn(&str) -> HostFate) {
+        let lost = std::mem::take(&mut self.lost_hosts).into_iter().map(|node| (node, None));
+        for (node, trouble) in lost.chain(std::mem::take(&mut self.hosts)) {
+            match fate(&node) {
+                // Only the host itself or the admin ends the report of changes that were left behind.
+                HostFate::Replaced if trouble != Some(HostTrouble::LeftBehind) => {
+                    self.hosts.insert(node, Some(HostTrouble::Replaced));
+                }
+                HostFate::Stays | HostFate::Replaced => _ = self.hosts.insert(node, trouble),
+                HostFate::Lost => _ = self.lost_hosts.insert(node),
+                HostFate::Removed => {}
+            }
+        }
+        let is_member = |node: &String| matches!(fate(node), HostFate::Stays | HostFate::Replaced);
+        self.restarted.retain(is_member);
+        self.without_readers.retain(is_member);
+    }
+
+    fn forget_host(&mut self, node: &str) {
+        self.hosts.remove(node);
+        self.lost_hosts.remove(node);
+        self.without_readers.remove(node);
+    }
+
     /// Takes up the rule of the directory. Returns whether the record stays.
     pub(super) fn follow_writer(&mut self, writer: Option<&Writer>, wall_ms: u64) -> bool {
         let Some(Writer { node, lock }) = writer else {
@@ -428,10 +457,8 @@ impl ServiceRecord {
                     self.order = ServiceOrder::Run;
                 }
             }
-            (ServiceAction::Leave, _) => {
-                self.hosts.remove(entry.node);
-                self.without_readers.remove(entry.node);
-            }
+            (ServiceAction::Leave, _) => self.forget_host(entry.node),
+            (ServiceAction::Forget(node), _) => self.forget_host(node),
             (ServiceAction::NoReaders(true), _) => {
                 self.without_readers.insert(entry.node.to_owned());
             }
@@ -484,7 +511,9 @@ impl ServiceRecord {
                 self.restarted.clear();
             }
         }
-        self.hosts.values_mut().for_each(|trouble| *trouble = None);
+        for trouble in self.hosts.values_mut() {
+            trouble.take_if(|it| *it != HostTrouble::Replaced);
+        }
     }
 
     fn report(&mut self, token: Index, report: TurnReport, wall_ms: u64) {

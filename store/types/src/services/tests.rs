@@ -177,3 +177,19 @@ fn a_service_runs_only_between_its_first_hosts_addition_and_its_removal() {
     log.act("b", ServiceAction::Leave).unwrap();
     assert_eq!(log.services.all(), []);
 }
+
+#[test]
+fn a_host_is_expected_back_until_it_is_removed_or_forgotten() {
+    let mut log = Log::default();
+    log.claim("a");
+    for node in ["a", "b", "c"] {
+        log.act(node, ServiceAction::Stand { name: None, trouble: None }).unwrap();
+    }
+    log.services
+        .follow_members(|node| if node == "a" { HostFate::Removed } else { HostFate::Lost });
+    assert!(log.record().hosts.is_empty());
+    log.act("d", ServiceAction::Forget("c".into())).unwrap();
+    log.services.follow_members(|_| HostFate::Replaced);
+    log.act("d", ServiceAction::Start).unwrap();
+    assert_eq!(log.record().hosts, [("b".to_owned(), Some(HostTrouble::Replaced))].into());
+}

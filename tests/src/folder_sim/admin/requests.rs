@@ -36,7 +36,8 @@ macro_rules! requests {
 }
 
 use Feature::{
-    Barriers, Conflicts, FileApi, Forget, Holds, Jobs, Locks, Pause, Reports, Rules, Snapshots,
+    Barriers, Conflicts, FileApi, Forget, Holds, Hooks, Jobs, Locks, Pause, Reports, Rules,
+    Snapshots,
 };
 use Use::{Drawn, InTrial, NotDrawn};
 
@@ -104,9 +105,9 @@ requests! {
         Drawn(Forget, 1, |it| it.is_forgotten());
     Query::File(FileQuery::Past(PastQuery::ForgottenInSnapshots)), "forgotten in snapshots" =>
         Drawn(Forget, 1, |_| Some(Drawer::past(PastQuery::ForgottenInSnapshots)));
-    Query::SetHook(_), "set hook" =>
-        NotDrawn("it only stores the report of a hook runner, and no runner is simulated");
-    Query::ClearHook(_), "clear hook" => NotDrawn("it only removes such a report");
+    Query::SetHook(_), "set hook" => Drawn(Hooks, 20, |it| Some(it.set_hook()));
+    Query::ClearHook(_), "clear hook" => Drawn(Hooks, 5, |it| Some(it.clear_hook()));
+    Query::ForgetHook(_), "forget hook" => Drawn(Hooks, 4, |it| Some(it.forget_hook()));
     Query::Mirrors(_), "mirrors" => Drawn(Jobs, 4, |it| Some(it.mirrors()));
 }
 

@@ -1,0 +1,155 @@
+//! Keeps this host's part of the [roster](crate::hook_roster) up to date, and finds the hooks that the host lacks.
+//!
+//! Runners never wait for the log. The daemon compares their reports with the roster, and proposes the difference when it
+//! can. So an upgrade, a new name and a lost entry need no steps of their own, and equal reports cause no entries.
+
+use std::collections::BTreeSet;
+
+use crossbeam_channel::{Receiver, TryRecvError, bounded};
+
+use crate::agreed::level::Level;
+use crate::engine::gates::Activity;
+use crate::engine::outbound::api_write::ApiWrite;
+use crate::engine::state::Engine;
+use crate::hook_roster::{HostHook, RosterChange};
+use crate::hook_status::HookStatus;
+use crate::op::Op;
+use crate::requests::{Answer, Freshness, Query, Request};
+
+/// The pause after a report that failed.
+const AGAIN_MS: u64 = 1_000;
+
+/// This node's next or present report to the log.
+#[derive(Debug)]
+pub(super) enum RosterReport {
+    /// One may be proposed from this time on.
+    Allowed(u64),
+    /// One with these removals awaits its answer.
+    Proposed { removed: BTreeSet<String>, answer: Receiver<Answer> },
+}
+
+impl Engine {
+    /// The name under which the roster has this host.
+    pub(super) fn listed_name(&self) -> &str {
+        self.index.members().get(self.me).map_or(&self.name, |member| &member.name)
+    }
+
+    /// Proposes what the roster lacks of this host.
+    pub(super) fn update_roster(&mut self) {
+        self.take_roster_answer();
+        if self.is_live() && self.index.level() < Level::SERVICES {
+            // There is no roster that could have them.
+            self.confirm_removals(&self.clients.hooks.removed().clone());
+        }
+        if let RosterReport::Allowed(at_ms) = self.clients.roster_report
+            && at_ms <= self.clock.now_ms
+            && let Some(change) = self.roster_news()
+        {
+            let (sender, answer) = bounded(1);
+            let reply = Box::new(move |answer| drop(sender.try_send(answer)));
+            let request = Request { query: Query::Status, freshness: Freshness::Local, reply };
+            self.take_write(ApiWrite::new(request, Op::Hooks(change)));
+            let removed = self.clients.hooks.removed().clone();
+            self.clients.roster_report = RosterReport::Proposed { removed, answer };
+        }
+    }
+
+    /// When [`Self::update_roster`] has to be called.
+    pub(super) fn roster_deadline(&self) -> Option<u64> {
+        match self.clients.roster_report {
+            RosterReport::Allowed(at_ms) => {
+                self.roster_news().is_some().then_some(at_ms.max(self.clock.now_ms))
+            }
+            RosterReport::Proposed { .. } => self.next_tick(true),
+        }
+    }
+
+    fn take_roster_answer(&mut self) {
+        let RosterReport::Proposed { removed, answer } = &mut self.clients.roster_report else {
+            return;
+        };
+        let pause_ms = match answer.try_recv() {
+            Err(TryRecvError::Empty) => return,
+            Ok(Answer::Committed(_)) => {
+                let removed = std::mem::take(removed);
+                self.confirm_removals(&removed);
+                0
+            }
+            _ => AGAIN_MS,
+        };
+        self.clients.roster_report = RosterReport::Allowed(self.clock.now_ms + pause_ms);
+    }
+
+    fn confirm_removals(&mut self, names: &BTreeSet<String>) {
+        if !names.is_empty() {
+            self.clients.hooks.confirm_removals(names);
+            self.save_hooks();
+        }
+    }
+
+    /// The report that this node has to make, if it can make one now.
+    fn roster_news(&self) -> Option<RosterChange> {
+        let members = self.index.members();
+        let has_left = !members.members.is_empty() && members.get(self.me).is_none();
+        if has_left || !self.is_live() || self.index.level() < Level::SERVICES {
+            return None;
+        }
+        let removed = self.clients.hooks.removed().clone();
+        let present =
+            self.index.hook_roster().news(self.listed_name(), self.clients.hooks.reports());
+        let has_news = !removed.is_empty() || !present.is_empty();
+        (has_news && self.knows_leader() && self.may(Activity::Write))
+            .then_some(RosterChange::Report { removed, present })
+    }
+
+    /// Proposes to forget a hook, once this node has applied what the cluster had committed.
+    pub(super) fn forget_hook(&mut self, hook: HostHook, request: Request) {
+        if self.index.hook_roster().has(&hook.node, &hook.name) {
+            self.take_write(ApiWrite::new(request, Op::Hooks(RosterChange::Forget(hook))));
+        } else {
+            (request.reply)(Answer::NotFound);
+        }
+    }
+
+    /// Adds the hooks that this host lacks to the reported ones. They are stopped, which clients of all versions
+    /// understand. Returns their names, and those of the hooks that are back but have not run yet.
+    pub(super) fn add_missing_hooks(&self, shown: &mut Vec<HookStatus>) -> Vec<String> {
+        let (roster, node, mut missing) =
+            (self.index.hook_roster(), self.listed_name(), Vec::new());
+        for listed in roster.unreported(node) {
+            match shown.binary_search_by(|it| it.name.cmp(&listed.name)) {
+                Ok(at) => {
+                    // A hook that fails has a problem which says more.
+                    if shown
+                        .get(at)
+                        .is_some_and(|it| roster.awaits_run(node, it) && !it.is_failing())
+                    {
+                        missing.push(listed.name);
+                    }
+                }
+                Err(_) if self.clients.hooks.removed().contains(&listed.name) => {}
+                Err(at) => {
+                    missing.push(listed.name.clone());
+                    shown.insert(at, listed);
+                }
+            }
+        }
+        missing
+    }
+
+    /// Names a hook of this host for which the roster has no room.
+    pub(super) fn roster_notice(&self) -> Option<String> {
+        let (roster, node) = (self.index.hook_roster(), self.listed_name());
+        let mut unlisted = self
+            .clients
+            .hooks
+            .reports()
+            .filter(|it| !it.is_transient && !roster.has(node, &it.name));
+        let hook = unlisted.find(|it| !roster.admits(node, &it.name, it.path.as_ref()))?;
+        Some(format!(
+            "the cluster has no room to remember the hook {}, so it would not be missed if this host were replaced: \
+             remove other hooks",
+            hook.name
+        ))
+    }
+}
