@@ -3,8 +3,6 @@
 use std::time::{Duration, Instant};
 
 use pickbox_admin::client::Target;
-use pickbox_client::hook_reports;
-use pickbox_host::exit::Exit;
 use pickbox_host::text::output::say;
 use pickbox_raft::clock;
 use pickbox_store::hook_status::{HookStatus, REPORT_EVERY_MS, is_hook_name};
@@ -12,6 +10,7 @@ use pickbox_store::hook_status::{HookStatus, REPORT_EVERY_MS, is_hook_name};
 use crate::hook::{Hook, short_hash};
 use crate::recipients::{candidates, is_same_daemon, owners};
 use crate::registry::HookFiles;
+use crate::removals;
 use crate::reporter::HookReporter;
 
 /// How often the daemons are looked for while no definition changes.
@@ -60,6 +59,12 @@ impl InvalidReports {
         self.searched = None;
     }
 
+    /// Ends all reports without telling the daemons, which go on expecting these hooks.
+    pub(super) fn abandon(&mut self) {
+        self.end(|_| true);
+        self.ended.clear();
+    }
+
     /// Makes the daemons show exactly these hooks as invalid.
     pub(super) fn update(&mut self, invalid: Vec<InvalidHook>, running: &[&Hook]) {
         let now = clock::now();
@@ -76,9 +81,7 @@ impl InvalidReports {
         self.ended.retain(|slot| {
             let is_replaced = slot.is_used_by(running)
                 || wanted.iter().any(|(it, _)| slot.is_at(&it.target, &it.name));
-            !is_replaced
-                && hook_reports::clear(&slot.target, &slot.name)
-                    .is_err_and(|error| error.exit() == Exit::Unreachable)
+            !is_replaced && removals::announce(&slot.target, &slot.name).is_err()
         });
         for (slot, status) in wanted {
             self.send(slot, status);
