@@ -284,10 +284,6 @@ fn groups_are_named_in_the_settings_of_a_new_node_and_of_an_existing_one() {
     let text = host.text("/etc/pickbox/www.toml");
     assert!(text.contains("\nadmin-group = \"www\"\nreader-group = \"www-read\"\n"), "{text}");
     assert!(super::settings::is_own(&text), "{text}");
-    for accounts in ["a", "b --missing-account a"] {
-        set_up(&format!("/srv/www --missing-account {accounts}")).unwrap();
-    }
-    assert!(host.text("/etc/pickbox/www.toml").contains(r#"missing-account = ["a", "b"]"#));
     let told = super::rights_sentences(&plan.node.admin).join("\n");
     assert!(
         told.contains("usermod -aG www-read USER") && told.contains("remove members"),
@@ -297,6 +293,10 @@ fn groups_are_named_in_the_settings_of_a_new_node_and_of_an_existing_one() {
         assert!(set_up(wrong).is_err(), "{wrong}");
     }
     assert_eq!(host.text("/etc/pickbox/www.toml"), text);
+    for accounts in ["a", "b --missing-account a"] {
+        set_up(&format!("/srv/www --missing-account {accounts}")).unwrap();
+    }
+    assert!(host.text("/etc/pickbox/www.toml").contains(r#"missing-account = ["a", "b"]"#));
 }
 
 #[test]
