@@ -2,14 +2,16 @@
 
 use std::fmt;
 
-use pickbox_admin::StatusReport;
 use pickbox_admin::client::Target;
 use pickbox_admin::files::client::Client;
 use pickbox_admin::node::Freshness;
+use pickbox_admin::{Code, StatusReport};
 use pickbox_client::Session;
 use pickbox_client::ask::ask_ok;
 use pickbox_client::rules::read_rules;
 use pickbox_host::exit::CliError;
+use pickbox_host::text::output::say;
+use pickbox_raft::terminal::shell_path;
 use pickbox_store::pattern::Pattern;
 use pickbox_store::rules::{Assignment, RuleChange, RuleKey, RuleSet};
 use pickbox_store::snapshots::SnapshotChange;
@@ -78,9 +80,25 @@ pub(super) struct SavedRules {
 
 impl SavedRules {
     pub(super) fn fetch(target: &Target, status: &StatusReport) -> Result<Self, CliError> {
-        // The last host that is left must still be able to save its setup.
-        let freshness =
-            if status.leader_id.is_some() { Freshness::Fresh } else { Freshness::Local };
+        // The last host that is left must still be able to save its setup, also before it has noticed that it is alone.
+        if status.leader_id.is_some() {
+            match Self::read(target, status, Freshness::Fresh) {
+                Err(error) if error.code() == Some(Code::NoQuorum) => {}
+                other => return other,
+            }
+        }
+        let top = shell_path(status.data_dir.as_deref().unwrap_or_default());
+        say(format_args!(
+            "pickbox: warning: {top} has no majority, so this host may not know its latest rules."
+        ));
+        Self::read(target, status, Freshness::Local)
+    }
+
+    fn read(
+        target: &Target,
+        status: &StatusReport,
+        freshness: Freshness,
+    ) -> Result<Self, CliError> {
         let schedule =
             Session::at(target.clone()).client()?.read(freshness, Client::snapshots)?.schedule;
         let mut rules = Vec::new();
@@ -121,7 +139,7 @@ impl SavedRules {
 
     /// Gives a new cluster these rules. Those that it has got since an interrupted attempt stay as they are.
     pub(super) fn restore(&self, target: &Target, status: &StatusReport) -> Result<(), CliError> {
-        let present = Self::fetch(target, status)?;
+        let present = Self::read(target, status, Freshness::Fresh)?;
         for rule in &self.rules {
             if !present.rules.iter().any(|it| rule.would_replace(it)) {
                 ask_ok(target, &pickbox_admin::rules::line(&rule.change()))?;

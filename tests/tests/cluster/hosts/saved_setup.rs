@@ -69,7 +69,10 @@ fn an_interrupted_restore_ends_with_all_rules_and_all_files() {
     }
     let rules = host.must(RULES);
     host.says("pickbox host save -o host.toml", 0, "/srv/peer is left out");
-    host.must("kill $peer; wait $peer; stop pickbox");
+    host.must("until [[ $(pickbox member list --folder html | grep -c ' voter') = 2 ]]; do sleep 0.1; done");
+    host.must("kill $peer; wait $peer; until pickbox status --folder html; [[ $? = 2 ]]; do sleep 0.1; done");
+    host.says("pickbox host save -o host.toml", 0, "has no majority");
+    host.must("stop pickbox");
     host.says("pickbox host save -o host.toml", 3, "nothing was saved");
     // As `apply --bootstrap` leaves a host if it is killed when the daemon has started.
     host.must("rm -r /srv/{html,.html.pickbox}; mkdir /srv/html; tar -xf backup.tar -C /srv/html");
