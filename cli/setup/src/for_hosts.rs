@@ -4,6 +4,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use pickbox_admin::mirror::ClusterOwners;
+use pickbox_client::preview::Preview;
 use pickbox_host::exit::CliError;
 use pickbox_host::installed::instance::Instance;
 use pickbox_host::installed::mirrors::InstalledMirror;
@@ -16,6 +17,7 @@ use pickbox_raft::token::Token;
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
+use crate::existing_files::ExistingFiles;
 use crate::host::Host;
 use crate::host_state::{self, HostState};
 use crate::mirror::MirrorPlan;
@@ -40,6 +42,8 @@ const HOST_BOUND: [&str; 5] =
     ["advertise", "admin-host", "admin-token-file", "monitor-host", "trace"];
 /// The settings that are flags of `pickbox setup`.
 const FLAGS: [&str; 5] = ["port", "dashboard-port", "owners", "admin-group", "reader-group"];
+/// The most paths in one list of a plan.
+const LISTED_MAX: usize = 20;
 
 /// The settings of a folder, without those that the setup chooses for each host.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -179,7 +183,14 @@ impl FolderSetup<'_> {
             .map(drop)
     }
 
-    /// Sets the folder up, and waits until its daemon serves.
+    /// What `--merge` or `--discard-local` does to the files that the folder has, as lines for people.
+    #[must_use]
+    pub fn existing_files(&self, preview: Preview) -> String {
+        ExistingFiles::compare(&Host::real(), &self.arguments(), self.folder, Some(Ok(preview)))
+            .text(LISTED_MAX)
+    }
+
+    /// Sets the folder up, and waits until its daemon serves. Its files may still be arriving.
     ///
     /// # Errors
     /// If a step fails, or the daemon is not ready in time.
@@ -187,10 +198,9 @@ impl FolderSetup<'_> {
         let (host, arguments) = (Host::real(), self.arguments());
         let request = self.request(&host, &arguments)?;
         if self.is_mirror {
-            let serves =
-                MirrorPlan::new(&host, &arguments, &request, self.token)?.carry_out(&host)?;
-            let text = "The mirror does not have all files yet, and keeps trying.";
-            return if serves { Ok(()) } else { Err(CliError::Cluster(text.to_owned())) };
+            return MirrorPlan::new(&host, &arguments, &request, self.token)?
+                .carry_out(&host)
+                .map(drop);
         }
         let found = HostState::look(&host, &request)?;
         let mut plan = crate::checked_plan(&host, &arguments, &request, &found)?;

@@ -19,8 +19,8 @@ use pickbox_setup::for_hosts::HostFlags;
 
 use super::entry::{Entry, FolderEntry};
 use super::file::HostSetup;
-use super::hooks::is_running;
 use super::plan;
+use super::programs::{SavedProgram, is_running};
 use super::rules::SavedRules;
 use super::steps::Step;
 use crate::commands::service::Transcript;
@@ -112,7 +112,7 @@ impl ApplySetup {
         }
         folders.iter().flat_map(differences).for_each(|it| transcript.warn(it));
         if !self.dry_run {
-            await_health(&folders, SETTLING.min(self.timeout))?;
+            await_health(&folders, &setup.programs, SETTLING.min(self.timeout))?;
             transcript.result(
                 "This host has the saved folders, hooks and services, and no problem of its own."
                     .to_owned(),
@@ -238,7 +238,11 @@ fn differences(folder: &FolderEntry<'_>) -> Vec<String> {
 }
 
 /// Fails if this host still has a problem, such as a hook that its predecessor had and the file lacks.
-fn await_health(folders: &[FolderEntry<'_>], patience: Duration) -> Result<(), CliError> {
+fn await_health(
+    folders: &[FolderEntry<'_>],
+    programs: &[SavedProgram],
+    patience: Duration,
+) -> Result<(), CliError> {
     let until = clock::now() + patience;
     loop {
         let mut problems = Vec::new();
@@ -251,6 +255,9 @@ fn await_health(folders: &[FolderEntry<'_>], patience: Duration) -> Result<(), C
                 .iter()
                 .filter(|it| it.node_id == status.node_id && !it.kind.is_cluster_wide());
             problems.extend(own.map(|it| format!("{}: {}", shell_path(&folder.top), it.text)));
+        }
+        for SavedProgram { unit, .. } in programs.iter().filter(|it| !is_running(&it.unit)) {
+            problems.push(format!("{unit} does not run: see `journalctl -u {unit}`"));
         }
         if problems.is_empty() {
             return Ok(());

@@ -16,6 +16,7 @@ use crate::commands::hook::find_program;
 use crate::commands::service::{open_directory, private_directory};
 
 const MODE_BITS: u32 = 0o7777;
+const SAMPLE_NAMES: usize = 5;
 const ACL_ATTRIBUTES: [&str; 2] = ["system.posix_acl_access", "system.posix_acl_default"];
 
 /// Permissions, written in octal.
@@ -226,4 +227,15 @@ pub(super) fn ignored_by_name(top: &Path) -> Vec<PathBuf> {
     paths.sort();
     paths.dedup();
     paths
+}
+
+/// The first names at the top of a folder, without those that a backup is likely to lack.
+pub(super) fn sample_of(top: &Path) -> Vec<String> {
+    let ignored = ignored_by_name(top);
+    let entries = fs::read_dir(top).into_iter().flatten().flatten();
+    let mut names: Vec<_> = entries.filter_map(|it| it.file_name().into_string().ok()).collect();
+    names.retain(|it| !it.starts_with('.') && it != "lost+found" && !ignored.contains(&it.into()));
+    names.sort();
+    names.truncate(SAMPLE_NAMES);
+    names
 }

@@ -56,6 +56,8 @@ pub(super) struct FolderEntry<'a> {
     pub(super) top: PathBuf,
     pub(super) entry: Entry,
     pub(super) setup: FolderSetup<'a>,
+    /// What joining does to the files that are there, as lines for people.
+    pub(super) existing_files: String,
 }
 
 impl<'a> FolderEntry<'a> {
@@ -107,14 +109,16 @@ impl<'a> FolderEntry<'a> {
         if entry != Entry::Keep {
             setup.check()?;
         }
+        let mut existing_files = String::new();
         if let (Entry::Join, Some(token)) = (entry, token) {
             if (token.kind() == TokenKind::Mirror) != saved.mirror {
                 return Err(no_token(saved));
             }
-            Preview::open(token)
+            let preview = Preview::open(token)
                 .map_err(|why| CliError::Cluster(format!("Its token does not work: {why}.")))?;
+            existing_files = setup.existing_files(preview);
         }
-        Ok(Self { saved, top: physical(&saved.path), entry, setup })
+        Ok(Self { saved, top: physical(&saved.path), entry, setup, existing_files })
     }
 
     /// The file that exists from before this host creates the cluster until the restore is complete. Without it, a repeated
@@ -149,6 +153,15 @@ impl<'a> FolderEntry<'a> {
         }
     }
 
+    /// Whether a cluster would be created without the files of the backup.
+    pub(super) fn lacks_backup(&self) -> bool {
+        let sample = &self.saved.sample;
+        let missing =
+            sample.iter().filter(|it| self.top.join(it).symlink_metadata().is_err()).count();
+        // A backup is older or newer than the file, and a package may have put a default page there.
+        self.entry == Entry::Create && missing > sample.len() / 2
+    }
+
     /// Sets it up, or starts it.
     pub(super) fn enter(&self) -> Result<(), CliError> {
         self.reach(self.restore_stage())?;
@@ -159,7 +172,15 @@ impl<'a> FolderEntry<'a> {
         if InstalledFolder::at(&self.top).is_none() {
             self.reach(None)?;
         }
-        outcome
+        match outcome {
+            // The advice of the daemon is for one folder, and the next would fail in the same way.
+            Err(error) if self.entry == Entry::Join && !self.saved.mirror => {
+                Err(CliError::Cluster(format!(
+                    "{error}\nIf it needs another token, create those of all folders at once, with --all-folders in the place of --folder."
+                )))
+            }
+            other => other,
+        }
     }
 
     pub(super) fn installed(&self) -> Result<InstalledFolder, CliError> {

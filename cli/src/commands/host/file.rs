@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::directories::{LocalDirectory, Ownership};
 use super::hooks::SavedHook;
+use super::programs::SavedProgram;
 use super::rules::SavedRules;
 use crate::commands::service::SavedService;
 
@@ -22,7 +23,7 @@ const FORMAT: u32 = 1;
 const BYTES_MAX: u64 = 16 * 1024 * 1024;
 const HEAD: &str = "\
 # The setup of a host, written by `pickbox host save`. You can edit it before you run `pickbox host apply`.
-# It has no key or token. The files under `needs` and `readers` are not in it: bring them to the new host first.
+# It has no key or token. The outside files that it lists are not in it: bring them to the new host first.
 ";
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -33,6 +34,8 @@ pub(super) struct HostSetup {
     pub(super) folders: Vec<SavedFolder>,
     #[serde(rename = "hook", default, skip_serializing_if = "Vec::is_empty")]
     pub(super) hooks: Vec<SavedHook>,
+    #[serde(rename = "program", default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) programs: Vec<SavedProgram>,
     #[serde(rename = "service", default, skip_serializing_if = "Vec::is_empty")]
     pub(super) services: Vec<SavedService>,
 }
@@ -46,6 +49,9 @@ pub(super) struct SavedFolder {
     pub(super) cluster: String,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) mirror: bool,
+    /// Some names at its top, by which a restore sees that the backup is unpacked there.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) sample: Vec<String>,
     /// Ignored files that each host has for itself.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) local_files: Vec<PathBuf>,
@@ -67,7 +73,13 @@ struct Versioned {
 
 impl HostSetup {
     pub(super) fn new(folders: Vec<SavedFolder>) -> Self {
-        Self { format: FORMAT, folders, hooks: Vec::new(), services: Vec::new() }
+        Self {
+            format: FORMAT,
+            folders,
+            hooks: Vec::new(),
+            programs: Vec::new(),
+            services: Vec::new(),
+        }
     }
 
     pub(super) fn read(path: &Path) -> Result<Self, CliError> {
@@ -115,10 +127,21 @@ impl HostSetup {
         self.folders.iter().map(|it| it.path.clone()).collect()
     }
 
-    /// All files that the hooks and services need.
+    /// The links of `--copy-to`.
+    pub(super) fn links(&self) -> Vec<PathBuf> {
+        self.hooks.iter().filter_map(SavedHook::link).collect()
+    }
+
+    /// The folders and the links.
+    pub(super) fn places(&self) -> Vec<PathBuf> {
+        [self.tops(), self.links()].concat()
+    }
+
+    /// All files that the hooks, programs and services need.
     pub(super) fn outside_files(&self) -> BTreeSet<&Path> {
         let of_hooks = self.hooks.iter().flat_map(|it| it.needs.iter().chain(&it.readers));
         of_hooks
+            .chain(self.programs.iter().flat_map(|it| it.settings.keys()))
             .chain(self.services.iter().flat_map(|it| &it.needs))
             .map(PathBuf::as_path)
             .collect()
@@ -156,6 +179,10 @@ impl HostSetup {
             {
                 return Err(format!("the hook {} is defined twice for one folder", hook.name));
             }
+        }
+        let places = self.places();
+        for program in &self.programs {
+            program.validate(&places).map_err(|why| format!("program {}: {why}", program.unit))?;
         }
         for service in &self.services {
             let checked = service
@@ -205,6 +232,10 @@ local-directory = [{ path = "cache", rights = { owner = "a", group = "a", mode =
 [[hook]]
 name = "nginx"
 definition = { folder = "/srv/my site", on = "nginx", command = ["/bin/sh", "-c", "a\n\u201cb\u201d"] }
+[[program]]
+unit = "nginx.service"
+reads = ["/srv/my site"]
+settings = { "/etc/nginx/a.conf" = "any" }
 [[service]]
 name = "notes"
 folder = "/srv/my site"
@@ -236,6 +267,8 @@ directory = "services/notes"
             ("\"cache", "\"../cache", "from the top"),
             ("name = \"nginx", "name = \"../nginx", "letters"),
             ("path = \"/srv/my", "path = \"/srv/our", "is not in the file"),
+            ("nginx.service", "nginx", "expected a unit"),
+            ("reads = [", "reads = [\"/a\", ", "it reads /a"),
             ("services/notes", "../notes", "directory is not valid"),
         ] {
             let error = HostSetup::parse(SAMPLE.replace(right, wrong).as_bytes()).unwrap_err();

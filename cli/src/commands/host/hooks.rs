@@ -9,14 +9,14 @@ use pickbox_hooks::live_link::LiveLink;
 use pickbox_hooks::readers::files_naming;
 use pickbox_hooks::registry::{HookFiles, HookRegistry};
 use pickbox_host::exit::CliError;
-use pickbox_host::systemd::{UnitProperties, systemctl};
+use pickbox_host::systemd::systemctl;
 use pickbox_raft::clock;
-use pickbox_raft::terminal::{shell_path, shell_word};
+use pickbox_raft::terminal::shell_path;
 use pickbox_store::hook_status::is_hook_name;
-use pickbox_store::services::is_service_name;
 use serde::{Deserialize, Serialize};
 
 use super::outside::named_files;
+use super::programs::{SavedProgram, is_running};
 use crate::commands::hook::{RunBy, find_program, flags_of, install, run_until};
 
 pub(super) const RUNNER: &str = "pickbox-hooks.service";
@@ -31,21 +31,7 @@ pub(super) struct SavedHook {
     /// The settings and symlinks through which programs read its copy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) readers: Vec<PathBuf>,
-    /// The running services whose units are among those. A reload would not make them read the copy.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) units: Vec<String>,
     pub(super) definition: HookDefinition,
-}
-
-/// The service that a file of systemd defines or changes.
-fn unit_of(file: &Path) -> Option<String> {
-    let name = file.strip_prefix("/etc/systemd/system").ok()?.iter().next()?.to_str()?;
-    let unit = name.strip_suffix(".d").unwrap_or(name);
-    unit.ends_with(".service").then(|| unit.to_owned())
-}
-
-pub(super) fn is_running(unit: &str) -> bool {
-    UnitProperties::read(unit, "SubState").is_ok_and(|it| it.get("SubState") == "running")
 }
 
 impl SavedHook {
@@ -66,23 +52,16 @@ impl SavedHook {
         words.extend(job.check.clone());
         let mut readers = job.copy_to.clone().map(|link| files_naming(&[link])).unwrap_or_default();
         readers.retain(|file| !brings.iter().any(|it| file.starts_with(it)));
-        let mut units: Vec<_> =
-            readers.iter().filter_map(|it| unit_of(it)).filter(|it| is_running(it)).collect();
-        units.dedup();
         // Without the address of the daemon, which the new host finds in its settings.
         let definition = HookDefinition::new(stored.top(), None, &job)?;
-        Ok(Self {
-            name: name.to_owned(),
-            needs: named_files(&words, brings),
-            readers,
-            units,
-            definition,
-        })
+        Ok(Self { name: name.to_owned(), needs: named_files(&words, brings), readers, definition })
     }
 
     pub(super) fn validate(&self) -> Result<(), String> {
-        if !is_hook_name(&self.name) || !self.units.iter().all(|it| is_service_name(it)) {
-            return Err("its name and those of its units must consist of letters, digits, dashes and underscores".to_owned());
+        if !is_hook_name(&self.name) {
+            return Err(
+                "its name must consist of letters, digits, dashes and underscores".to_owned()
+            );
         }
         if self.definition.all_folders && self.definition.folder.is_some() {
             return Err("`all-folders` cannot be combined with `folder`".to_owned());
@@ -94,7 +73,7 @@ impl SavedHook {
         self.definition.job().map_err(CliError::Usage)
     }
 
-    fn link(&self) -> Option<PathBuf> {
+    pub(super) fn link(&self) -> Option<PathBuf> {
         self.job().ok()?.copy_to
     }
 
@@ -102,7 +81,7 @@ impl SavedHook {
         self.job().is_ok_and(|it| it.path.is_none())
     }
 
-    pub(super) fn lacks_copy(&self) -> bool {
+    fn lacks_copy(&self) -> bool {
         self.link().is_some_and(|it| !it.exists())
     }
 
@@ -127,20 +106,13 @@ impl SavedHook {
         let Some(link) = self.link() else { return Ok(()) };
         LiveLink::check_place(&link)?;
         let naming = files_naming(std::slice::from_ref(&link));
-        if let Some(file) = self.readers.iter().find(|it| !naming.contains(it)) {
+        // A symlink may lead to a file that is still to arrive.
+        if let Some(file) = self.readers.iter().find(|it| it.exists() && !naming.contains(it)) {
             return Err(CliError::Cluster(format!(
                 "{} does not refer to {}, as it did on the saved host. Change it, or delete its line under `readers`.",
                 shell_path(file),
                 shell_path(&link)
             )));
-        }
-        for unit in &self.units {
-            if UnitProperties::read(unit, "LoadState")?.get("LoadState") != "loaded" {
-                return Err(CliError::Cluster(format!(
-                    "{} is not installed. Install it first.",
-                    shell_word(unit)
-                )));
-            }
         }
         Ok(())
     }
@@ -150,9 +122,8 @@ impl SavedHook {
         let Some((files, stored)) = self.namesake(registry)? else {
             return Ok(HookPresence::Missing);
         };
-        let works = |files: &HookFiles| {
-            files.state.runs().last().map_or(self.is_alert(), |it| it.failed.is_none())
-        };
+        let works =
+            |files: &HookFiles| files.state.runs().last().is_some_and(|it| it.failed.is_none());
         Ok(if stored.top() != self.definition.top() || stored.job() != self.definition.job() {
             HookPresence::Different
         } else if self.lacks_copy() || !files.for_each_folder().iter().all(works) {
@@ -219,10 +190,13 @@ pub(super) enum HookPresence {
 /// needs a service that can start only after the first copy. So a hook has failed only when a whole round has brought nothing new.
 pub(super) fn run_all(
     hooks: &[&SavedHook],
+    programs: &[SavedProgram],
     registry: &HookRegistry,
     until: Instant,
 ) -> Result<(), CliError> {
-    let mut units: Vec<_> = hooks.iter().flat_map(|it| &it.units).collect();
+    let is_still_stopped =
+        |it: &&SavedProgram| !it.has_files() || systemctl(&["start", &it.unit]).is_err();
+    let mut stopped: Vec<_> = programs.iter().filter(is_still_stopped).collect();
     let (mut waiting, mut left) = (hooks.to_vec(), usize::MAX);
     loop {
         let mut failures = Vec::new();
@@ -239,11 +213,9 @@ pub(super) fn run_all(
         if waiting.is_empty() {
             return Ok(());
         }
-        let lacking: Vec<_> = hooks.iter().filter(|it| it.lacks_copy()).collect();
-        units.retain(|unit| {
-            lacking.iter().any(|it| it.units.contains(unit)) || systemctl(&["start", unit]).is_err()
-        });
-        let before = std::mem::replace(&mut left, waiting.len() + lacking.len() + units.len());
+        stopped.retain(is_still_stopped);
+        let lacking = hooks.iter().filter(|it| it.lacks_copy()).count();
+        let before = std::mem::replace(&mut left, waiting.len() + lacking + stopped.len());
         if left >= before {
             return Err(CliError::Cluster(format!(
                 "These hooks fail on this host:\n  {}",

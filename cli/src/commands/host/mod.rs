@@ -10,6 +10,7 @@ mod file;
 mod hooks;
 mod outside;
 mod plan;
+mod programs;
 mod rules;
 mod save;
 mod steps;

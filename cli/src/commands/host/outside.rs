@@ -15,7 +15,7 @@ const VOLATILE: [&str; 6] = ["/dev", "/proc", "/run", "/sys", "/var/cache", "/va
 /// Packages install the files in these, except below `/usr/local`.
 const PACKAGED: [&str; 4] = ["/usr", "/bin", "/sbin", "/lib"];
 /// These describe one machine. Unpacked on another, they would keep it from booting, or make it a clone.
-const OF_MACHINE: [&str; 12] = [
+const OF_MACHINE: [&str; 13] = [
     "/etc/crypttab",
     "/etc/fstab",
     "/etc/group",
@@ -26,6 +26,7 @@ const OF_MACHINE: [&str; 12] = [
     "/etc/passwd",
     "/etc/resolv.conf",
     "/etc/shadow",
+    "/etc/ssh",
     "/var/lib/pickbox",
     "/var/lib/pickbox-mirrors",
 ];

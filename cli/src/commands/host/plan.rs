@@ -10,8 +10,9 @@ use pickbox_raft::terminal::shell_path;
 use super::directories::Ownership;
 use super::entry::{Entry, FolderEntry, RestoreStage};
 use super::file::HostSetup;
-use super::hooks::{HookPresence, RUNNER, is_running};
+use super::hooks::{HookPresence, RUNNER};
 use super::outside::is_packaged;
+use super::programs::{SavedProgram, is_running};
 use super::steps::Step;
 use crate::commands::service::{SavedData, open_directory};
 
@@ -22,6 +23,21 @@ pub(super) fn obstacles(setup: &HostSetup, folders: &[FolderEntry<'_>]) -> Vec<S
         let rights = folder.top.iter().chain(folder.local_directories.iter().map(|it| &it.rights));
         let errors = rights.filter_map(|it| it.check(&folder.settings.created_accounts()).err());
         found.extend(errors.map(|error| format!("{}: {error}", shell_path(&folder.path))));
+    }
+    for folder in folders.iter().filter(|it| it.lacks_backup()) {
+        let names: Vec<_> = folder.saved.sample.iter().map(shell_path).collect();
+        found.push(format!(
+            "{}: It lacks most of what the saved host had there ({}). Unpack its backup first, or delete `sample` in the file.",
+            shell_path(&folder.top), names.join(", ")
+        ));
+    }
+    for program in &setup.programs {
+        found.extend(
+            program
+                .obstacles(&setup.places())
+                .iter()
+                .map(|it| format!("program {}: {it}", program.unit)),
+        );
     }
     for hook in &setup.hooks {
         let lacks = lacks(hook.needs.iter().chain(&hook.readers), || hook.check());
@@ -69,20 +85,29 @@ pub(super) fn steps<'a>(
     registry: &HookRegistry,
     bootstrap: bool,
 ) -> Result<Vec<Step<'a>>, CliError> {
-    // With its default configuration, a web server would serve the arriving scripts as text.
-    let unready: BTreeSet<_> =
-        setup.hooks.iter().filter(|it| it.lacks_copy()).flat_map(|it| &it.units).collect();
-    let mut steps: Vec<_> = unready.iter().map(|unit| Step::StopUnit(unit)).collect();
+    // A web server that still runs with its default settings would serve the arriving scripts as text.
+    let is_new = |place: &PathBuf| {
+        folders.iter().any(|it| it.saved.path == *place && it.installed().is_err())
+    };
+    let is_unready =
+        |it: &SavedProgram| !it.has_files() || it.reads.iter().any(is_new) || !it.runs_as_defined();
+    let (unready, running): (Vec<_>, Vec<_>) = setup.programs.iter().partition(|it| is_unready(it));
+    let mut steps: Vec<_> = unready.iter().map(|it| Step::StopUnit(&it.unit)).collect();
     // The tokens expire, so no folder waits for the files of another.
     steps.extend(folders.iter().filter(|it| it.entry != Entry::Keep).map(Step::Enter));
     steps.extend(folders.iter().flat_map(folder_steps));
     let (mut hooks, mut alerts) = (Vec::new(), Vec::new());
     for hook in &setup.hooks {
+        // After a restore, the last run of a hook is one for the lost cluster.
+        let is_kept = folders.iter().all(|it| {
+            it.entry == Entry::Keep
+                || hook.definition.folder.as_ref().is_some_and(|top| *top != it.saved.path)
+        });
         match hook.presence(registry)? {
-            HookPresence::Working => continue,
+            HookPresence::Working if is_kept => continue,
             HookPresence::Missing => steps.push(Step::AddHook(hook)),
             HookPresence::Different => steps.push(Step::ReplaceHook(hook)),
-            HookPresence::Unproven => {}
+            HookPresence::Working | HookPresence::Unproven => {}
         }
         if hook.is_alert() {
             alerts.push(hook);
@@ -92,13 +117,10 @@ pub(super) fn steps<'a>(
     }
     let has_runner = setup.hooks.is_empty() || !registry.is_system || is_running(RUNNER);
     steps.extend((!has_runner).then_some(Step::StartRunner));
-    steps.extend((!hooks.is_empty()).then_some(Step::RunHooks(hooks)));
-    let units: BTreeSet<_> = setup.hooks.iter().flat_map(|it| &it.units).collect();
+    steps.extend((!hooks.is_empty()).then_some(Step::RunHooks(hooks, &setup.programs)));
+    steps.extend(unready.iter().map(|it| Step::StartUnit(&it.unit)));
     steps.extend(
-        units
-            .into_iter()
-            .filter(|it| unready.contains(it) || !is_running(it))
-            .map(|it| Step::StartUnit(it)),
+        running.iter().filter(|it| it.has_new_settings()).map(|it| Step::ReloadUnit(&it.unit)),
     );
     for folder in folders {
         let data = match folder.restore_stage() {

@@ -15,10 +15,11 @@ use pickbox_host::text::output::{say, show, show_json, show_text};
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::problem_kind::ProblemKind;
 
-use super::directories::{LocalDirectory, Ownership, ignored_by_name};
+use super::directories::{LocalDirectory, Ownership, ignored_by_name, sample_of};
 use super::file::{HostSetup, SavedFolder};
 use super::hooks::SavedHook;
 use super::outside::{archive, can_be_copied, named_files};
+use super::programs::SavedProgram;
 use super::rules::SavedRules;
 use crate::commands::service::{SavedService, open_directory};
 use crate::shared::installed_folder::InstalledFolder;
@@ -146,10 +147,6 @@ fn survey() -> Result<HostSetup, CliError> {
             let mut hook = SavedHook::of(&files.name, &definition, &brings)?;
             // A setup that was saved earlier names the copy too.
             hook.readers.retain(|it| HostSetup::read(it).is_err());
-            // Only its supervisor may start a service that has standbys.
-            hook.units.retain(|unit| {
-                services.iter().all(|it| unit.strip_suffix(".service") != Some(&it.name))
-            });
             setup.hooks.push(hook);
         } else {
             warn(&format!(
@@ -172,7 +169,20 @@ fn survey() -> Result<HostSetup, CliError> {
         }
     }
     setup.services = services;
+    add_programs(&mut setup);
     Ok(setup)
+}
+
+fn add_programs(setup: &mut HostSetup) {
+    let mut programs = SavedProgram::all(&setup.tops(), &setup.links());
+    // Only its supervisor may start a service that has standbys.
+    programs.retain(|program| {
+        setup.services.iter().all(|it| program.unit != format!("{}.service", it.name))
+    });
+    for hook in &mut setup.hooks {
+        hook.readers.retain(|file| !programs.iter().any(|it| it.settings.contains_key(file)));
+    }
+    setup.programs = programs;
 }
 
 fn saved_folder(folder: &InstalledFolder, status: &StatusReport) -> Result<SavedFolder, CliError> {
@@ -181,6 +191,7 @@ fn saved_folder(folder: &InstalledFolder, status: &StatusReport) -> Result<Saved
         name: folder.name(),
         cluster: status.cluster_id.clone(),
         mirror: folder.is_mirror(),
+        sample: Vec::new(),
         local_files: Vec::new(),
         top: None,
         settings: folder.settings()?,
@@ -189,6 +200,7 @@ fn saved_folder(folder: &InstalledFolder, status: &StatusReport) -> Result<Saved
     };
     let is_numeric = saved.settings.are_owners_numeric();
     if !saved.mirror {
+        saved.sample = sample_of(&saved.path);
         saved.top = Some(Ownership::of(&saved.path, is_numeric)?);
         saved.cluster_wide = SavedRules::fetch(&folder.target(), status)?;
     }

@@ -11,11 +11,13 @@ use pickbox_raft::clock;
 use pickbox_raft::terminal::{shell_path, shell_word};
 use pickbox_setup::for_hosts::FolderSettings;
 use pickbox_setup::start_hook_runner;
+use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
 
 use super::directories::{LocalDirectory, Ownership};
 use super::entry::{Entry, FolderEntry, RestoreStage};
 use super::hooks::{RUNNER, SavedHook, run_all};
+use super::programs::SavedProgram;
 use crate::commands::service::{SavedData, SavedService, Transcript, has_entries};
 use crate::shared::progress::with_progress;
 
@@ -30,8 +32,9 @@ pub(super) enum Step<'a> {
     AddHook(&'a SavedHook),
     ReplaceHook(&'a SavedHook),
     StartRunner,
-    RunHooks(Vec<&'a SavedHook>),
+    RunHooks(Vec<&'a SavedHook>, &'a [SavedProgram]),
     StartUnit(&'a str),
+    ReloadUnit(&'a str),
     AddService(&'a SavedService, SavedData),
     TestAlerts(Vec<&'a SavedHook>),
 }
@@ -48,7 +51,7 @@ impl Step<'_> {
     pub(super) fn title(&self) -> String {
         match self {
             Self::StopUnit(unit) => {
-                format!("stop {unit} until a hook has copied the files that it reads")
+                format!("keep {unit} stopped until the files that it reads are here")
             }
             Self::Enter(folder) => entry_title(folder),
             Self::Await(folder) => format!("wait until {} is up to date", shell_path(&folder.top)),
@@ -65,8 +68,11 @@ impl Step<'_> {
             Self::AddHook(hook) => format!("add {}", hook.title()),
             Self::ReplaceHook(hook) => format!("REPLACE {}, which is different here", hook.title()),
             Self::StartRunner => format!("enable and start {RUNNER}"),
-            Self::RunHooks(hooks) => format!("run these hooks: {}", names(hooks)),
+            Self::RunHooks(hooks, _) => format!("run these hooks: {}", names(hooks)),
             Self::StartUnit(unit) => format!("enable and start {unit}"),
+            Self::ReloadUnit(unit) => {
+                format!("reload or restart {unit}, whose settings have changed since its start")
+            }
             Self::AddService(it, SavedData::Stale) => {
                 format!("stop the service {} here, and stand by for it", it.name)
             }
@@ -82,7 +88,11 @@ impl Step<'_> {
     /// Its title, and below that each command, setting and rule that comes from the file.
     pub(super) fn description(&self) -> String {
         let details = match self {
-            Self::Enter(folder) => folder.setup.settings.beyond(&FolderSettings::default()),
+            Self::Enter(folder) => {
+                let mut lines = folder.setup.settings.beyond(&FolderSettings::default());
+                lines.extend(folder.existing_files.lines().map(str::to_owned));
+                lines
+            }
             Self::RestoreRules(folder) => folder.saved.cluster_wide.lines(),
             Self::AddHook(hook) | Self::ReplaceHook(hook) => vec![hook.flags()],
             Self::AddService(service, _) => {
@@ -115,6 +125,10 @@ impl Step<'_> {
                 systemctl(&["stop", unit]).and_then(|_| systemctl(&["daemon-reload"])).map(drop)
             }
             Self::Enter(folder) => folder.enter(),
+            // A mirror cannot ask for the latest index. It has none at all until its first tree is whole.
+            Self::Await(folder) if folder.saved.mirror => {
+                pass(Barrier::Wait(Some(Index::new(1))), folder)
+            }
             Self::Await(folder) => pass(Barrier::Wait(None), folder),
             Self::RestoreRules(folder) => {
                 // Under a rule that names another writer, the files of the backup would be set aside.
@@ -126,7 +140,9 @@ impl Step<'_> {
             Self::MakeDirectory(top, directory) => directory.create(top),
             Self::AddHook(hook) | Self::ReplaceHook(hook) => hook.install(registry),
             Self::StartRunner => start_hook_runner().map(drop),
-            Self::RunHooks(hooks) | Self::TestAlerts(hooks) => run_all(hooks, registry, until),
+            Self::RunHooks(hooks, programs) => run_all(hooks, programs, registry, until),
+            Self::TestAlerts(hooks) => run_all(hooks, &[], registry, until),
+            Self::ReloadUnit(unit) => systemctl(&["reload-or-restart", unit]).map(drop),
             Self::StartUnit(unit) => systemctl(&["enable", "--now", unit]).map(drop),
             Self::AddService(service, data) => service.add(*data, timeout, transcript),
         }

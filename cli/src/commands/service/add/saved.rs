@@ -1,11 +1,13 @@
 //! A service in the saved setup of a host, and how another host adds it from there.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use pickbox_client::{SharedFlags, physical};
 use pickbox_host::exit::CliError;
 use pickbox_host::systemd::{STANDBY_DROP_IN, UnitProperties};
+use pickbox_raft::terminal::shell_path;
 use pickbox_store::name::RelPath;
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +24,7 @@ use crate::commands::service::transcript::Transcript;
 
 /// A service that a host runs or stands by for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(crate) struct SavedService {
     pub(crate) name: String,
     pub(crate) folder: PathBuf,
@@ -30,6 +32,9 @@ pub(crate) struct SavedService {
     directory: String,
     /// Where that is mounted, unless the service uses its path in the folder.
     pub(crate) data: Option<PathBuf>,
+    /// Whether its directory belongs to the user of its unit. Then it must do so on a new host too.
+    #[serde(default)]
+    owns_data: bool,
     /// The flags of `pickbox own`.
     #[serde(default)]
     pub(crate) options: String,
@@ -49,6 +54,10 @@ pub(crate) enum SavedData {
     Claimed,
 }
 
+fn owner_of(note: &Note) -> Option<u32> {
+    Some(note.place().metadata().ok()?.uid())
+}
+
 impl SavedService {
     /// The services of this host, without their `needs`.
     pub(crate) fn all() -> Result<Vec<Self>, CliError> {
@@ -60,7 +69,13 @@ impl SavedService {
                     "Adding or removing the service {name} is not finished on this host. Repeat that command first."
                 )));
             }
+            let unit = CheckedUnit::of(
+                &note.units.service(),
+                &note.mount.clone().unwrap_or_else(|| note.place()),
+                &[],
+            );
             all.push(Self {
+                owns_data: unit.is_ok_and(|it| owner_of(&note) == Some(it.uid)),
                 directory: String::from_utf8_lossy(note.directory.as_bytes()).into_owned(),
                 options: settings::options(&name),
                 name,
@@ -139,8 +154,26 @@ impl SavedService {
             open_directory(&addition.note.place())?;
             addition.is_restored = true;
         }
+        self.check_owner(&addition)?;
         addition.check()?.into_iter().for_each(|it| transcript.warn(it));
         addition.carry_out(transcript)
+    }
+
+    /// A service that cannot write its data may well start, and look healthy.
+    fn check_owner(&self, addition: &Addition) -> Result<(), CliError> {
+        let CheckedUnit { uid, creates_data } = addition.unit;
+        match owner_of(&addition.note) {
+            Some(owner) if self.owns_data && !creates_data && ![0, owner].contains(&uid) => {
+                Err(CliError::Cluster(format!(
+                    "{} runs as user {uid} here, but {} belongs to user {owner}. If the backup was unpacked before that account \
+                 existed, give it the files. If the folder has numeric owners, give the account that number. If it is meant so, delete \
+                 `owns-data` in the file.",
+                    self.name,
+                    shell_path(addition.note.place())
+                )))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn placement(&self, kind: SavedData, data: &Path) -> Result<Placement, CliError> {
