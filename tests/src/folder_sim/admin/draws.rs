@@ -284,7 +284,8 @@ impl Drawer<'_> {
         }
         let host = self.world.random.below(self.world.hosts.len());
         let writer = format!("writer={}", self.world.hosts[host].name());
-        Some(RuleChange::Set(pattern, vec![writer.parse().ok()?]))
+        let change = if pattern.as_str() == "/c" { RuleChange::Restore } else { RuleChange::Set };
+        Some(change(pattern, vec![writer.parse().ok()?]))
     }
 
     pub(super) fn resolve(&mut self) -> Option<Query> {
