@@ -19,9 +19,9 @@ function way(title, onMember, files, onNewHost) {
 function steps() {
   const whole = way(
     `A host like ${folder().status.node_id}, with its folders, hooks and services`,
-    ['pickbox host save -o host.toml', 'pickbox token create --all-folders -o tokens'],
-    'both files',
-    'pickbox host apply host.toml --token-file tokens',
+    ['pickbox host save -o host.toml --archive files.tar', 'pickbox token create --all-folders -o tokens'],
+    'the three files',
+    'tar -xf files.tar -C / && pickbox host apply host.toml --token-file tokens',
   );
   const single = way('Only this folder', [`pickbox token create --folder ${folderWord()} -o token`], 'the file', `pickbox setup ${folderWord()} --token-file token`);
   single.append(note('If that host has another folder already, add ', make('code', {}, '--name NAME'), '.'));

@@ -167,6 +167,7 @@ fn the_page_shows_how_to_add_a_host() {
     let commands = texts(&browser, "#joining .command code");
     assert_eq!(commands.len(), 5);
     for command in commands {
+        let command = command.rsplit(" && ").next().unwrap();
         let words = command.split(' ').skip(1).chain(["--help"]);
         let output = Command::new(tool_program()).args(words).output().unwrap();
         let help = String::from_utf8_lossy(&output.stdout);
