@@ -40,9 +40,19 @@ impl Unplaced {
 
     /// Notes that a file waits, whether it is in the queue or not. One that waits already keeps its log index.
     pub(in crate::engine) fn waits(&mut self, id: FileId) {
+        self.waits_since(id, self.now);
+    }
+
+    /// Adds a file that any earlier entry may have changed, so no further entry counts as placed before it is.
+    pub(in crate::engine) fn insert_overdue(&mut self, id: FileId) {
+        self.queue.insert(id);
+        self.waits_since(id, self.now.min(self.floor.next()));
+    }
+
+    fn waits_since(&mut self, id: FileId, since: LogIndex) {
         if let std::collections::hash_map::Entry::Vacant(slot) = self.since.entry(id) {
-            slot.insert(self.now);
-            self.by_since.insert((self.now, id));
+            slot.insert(since);
+            self.by_since.insert((since, id));
         }
     }
 
@@ -170,5 +180,13 @@ mod tests {
         assert_eq!(unplaced.since(), Some(index(3)));
         unplaced.remove(file(3));
         assert_eq!((unplaced.since(), unplaced.is_empty()), (None, true));
+    }
+
+    #[test]
+    fn an_overdue_file_holds_back_every_entry_that_is_not_placed_yet() {
+        let mut unplaced = Unplaced { floor: LogIndex::new(4), ..Unplaced::default() };
+        unplaced.begin(LogIndex::new(60));
+        unplaced.insert_overdue(file(1));
+        assert_eq!(unplaced.since(), Some(LogIndex::new(5)));
     }
 }

@@ -146,6 +146,14 @@ impl Engine {
             {
                 self.give_up_suspect(id, row, file)?;
             }
+            // Nothing says which entry has outdated a file of a former folder.
+            Decision::Place(_) | Decision::Remove
+                if self.adopts_former()
+                    && let Some(base) = &row.base
+                    && base.is_superseded() =>
+            {
+                self.inbound.unplaced.insert_overdue(base.id);
+            }
             Decision::Place(_) | Decision::Remove => {
                 if let Some(base) = &row.base {
                     self.inbound.unplaced.insert(base.id);
