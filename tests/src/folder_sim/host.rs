@@ -307,7 +307,10 @@ impl Host {
             return Ok(());
         }
         acted.map_err(|error| format!("{name} ends: {}", in_words(&error)))?;
-        up.invariants.after_turn(&up.engine).map_err(|broken| format!("{name}: {broken}"))?;
+        if let Err(broken) = up.invariants.after_turn(&up.engine) {
+            // The check reads the index, which fails if a kill was due at that very call.
+            return if self.is_down() { Ok(()) } else { Err(format!("{name}: {broken}")) };
+        }
         if let Some(next) = up.take_outgoing() {
             self.next = next;
         }

@@ -145,6 +145,9 @@ impl World {
         for (end, _) in path.match_indices('/') {
             let _ = fs.make_dir(&path[..end]);
         }
+        if let Ok(former) = fs.read(path) {
+            lock(&self.written).ended.insert((at, ContentId::of(&former)));
+        }
         fs.write(path, &text).map_err(|errno| format!("{path}: {errno}"))?;
         self.tell(format!("host {at} user: writes {path}"));
         Ok(text)
