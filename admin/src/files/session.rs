@@ -538,8 +538,10 @@ fn opened(
             ));
         }
         Some(Entry { body: Body::Symlink { .. }, .. }) => {
-            let text =
-                format!("{path} is a symlink: `pickbox stat {}` shows its target", path_word(&path));
+            let text = format!(
+                "{path} is a symlink: `pickbox stat {}` shows its target",
+                path_word(&path)
+            );
             return Err(Refusal::new(Code::NotAFile, text));
         }
     };
