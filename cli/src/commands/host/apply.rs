@@ -121,7 +121,7 @@ impl ApplySetup {
         transcript.finish()
     }
 
-    /// How each folder comes to this host, if nothing stands in the way of the whole setup.
+    /// How each folder comes to this host, if the whole setup passes its checks.
     fn checked_folders<'a>(
         &self,
         setup: &'a HostSetup,
