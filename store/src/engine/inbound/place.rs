@@ -202,6 +202,7 @@ impl Engine {
                 self.inbound.unplaced.waits(id);
                 let left = self.inbound.stuck.insert(id, why);
                 self.release_unwanted(left);
+                self.note_wait_in_repository(id)?;
             }
         }
         Ok(())

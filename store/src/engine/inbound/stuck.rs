@@ -26,6 +26,12 @@ pub(in crate::engine) struct Stuck {
     later: BTreeMap<u64, FileId>,
     /// That order, for all files. One keeps its place when its reason changes.
     places: HashMap<FileId, u64>,
+    /// Files that have changed since they were last tried. They get their places at the next try.
+    renewed: BTreeSet<FileId>,
+    /// The files that later changes of their git repository wait for, by repository and place.
+    in_repositories: BTreeMap<(FileId, u64), FileId>,
+    /// The key of each of them there.
+    repository_places: HashMap<FileId, (FileId, u64)>,
     /// Files that wait for a large file because they lead to it, in the same order.
     together: BTreeMap<u64, FileId>,
     next: u64,
@@ -40,7 +46,7 @@ pub(in crate::engine) struct Stuck {
 impl Stuck {
     /// Notes why a file waits. Returns the content for which no file waits any more, if there is one.
     pub(in crate::engine) fn insert(&mut self, id: FileId, why: WaitReason) -> Option<ContentId> {
-        let place = self.places.get(&id).copied().unwrap_or(self.next);
+        let place = self.place_of(id);
         let left = self.remove(id);
         self.next = self.next.max(place + 1);
         self.places.insert(id, place);
@@ -80,8 +86,30 @@ impl Stuck {
         left.filter(|content| !self.wants(*content))
     }
 
-    /// Moves a file that changed while it waited for a large one to the end, after earlier changes.
+    fn place_of(&self, id: FileId) -> u64 {
+        match self.places.get(&id) {
+            Some(place) if !self.renewed.contains(&id) => *place,
+            _ => self.next,
+        }
+    }
+
+    /// Lets later changes of a git repository wait for a file that was just inserted.
+    pub(in crate::engine) fn hold_up_repository(&mut self, id: FileId, repository: FileId) {
+        let key = (repository, self.place_of(id));
+        self.in_repositories.insert(key, id);
+        self.repository_places.insert(id, key);
+    }
+
+    fn release_repository(&mut self, id: FileId) {
+        if let Some(key) = self.repository_places.remove(&id) {
+            self.in_repositories.remove(&key);
+        }
+    }
+
+    /// Moves a file that changed while it waited for a large one to the end, after earlier changes. That includes those
+    /// which are applied and not tried yet, so it moves once more when it is tried.
     pub(in crate::engine) fn renew(&mut self, id: FileId) {
+        self.release_repository(id);
         if let Some(place) = self.places.get_mut(&id) {
             for queue in [&mut self.later, &mut self.together] {
                 if queue.remove(place).is_some() {
@@ -90,6 +118,7 @@ impl Stuck {
             }
             *place = self.next;
             self.next += 1;
+            self.renewed.insert(id);
         }
     }
 
@@ -99,6 +128,8 @@ impl Stuck {
         self.others.remove(&id);
         self.blocked.remove(&id);
         self.of_accounts.remove(&id);
+        self.renewed.remove(&id);
+        self.release_repository(id);
         if let Some(place) = self.places.remove(&id) {
             self.later.remove(&place);
             self.together.remove(&place);
@@ -179,16 +210,17 @@ impl Stuck {
         next
     }
 
-    /// The last few files that came before this one, and wait for large files.
-    pub(in crate::engine) fn held_up_before(
-        &self,
-        id: FileId,
-        limit: usize,
-    ) -> impl Iterator<Item = FileId> + '_ {
-        let place = self.places.get(&id).copied().unwrap_or(self.next);
-        [&self.together, &self.later]
-            .into_iter()
-            .flat_map(move |queue| queue.range(..place).rev().take(limit).map(|(_, id)| *id))
+    /// Whether a file that came before this one waits for a large file.
+    pub(in crate::engine) fn is_any_held_up_before(&self, id: FileId) -> bool {
+        let place = self.place_of(id);
+        [&self.together, &self.later].iter().any(|queue| queue.range(..place).next().is_some())
+    }
+
+    /// The last file before this one that holds up a git repository.
+    pub(in crate::engine) fn held_up_in(&self, repository: FileId, id: FileId) -> Option<FileId> {
+        let mut earlier =
+            self.in_repositories.range((repository, 0)..(repository, self.place_of(id)));
+        earlier.next_back().map(|(_, id)| *id)
     }
 
     /// The next files to try again, in turn.

@@ -19,9 +19,6 @@ use crate::placed::LocalId;
 use crate::record::{Body, FileId, Record};
 use crate::zones::Zone;
 
-/// Waiting changes that are looked at for one that comes after them.
-const EARLIER_MAX: usize = 64;
-
 impl Engine {
     /// Notes the result of an attempt to place a file.
     pub(in crate::engine) fn note_content_wait(
@@ -81,8 +78,8 @@ impl Engine {
             return Ok(None);
         }
         // A file without its content asks for it at once; only the others wait.
-        let is_idle = self.order.coming_in.is_idle()
-            && self.inbound.stuck.held_up_before(id, 1).next().is_none();
+        let is_idle =
+            self.order.coming_in.is_idle() && !self.inbound.stuck.is_any_held_up_before(id);
         if is_idle || self.is_aside(id)? || self.lacks_bytes(id)? {
             return Ok(None);
         }
@@ -103,15 +100,20 @@ impl Engine {
     /// An earlier change of the same repository that still waits. Changes that waited together are placed in order.
     fn held_up_in_repository(&self, id: FileId) -> Result<Option<FileId>, Fatal> {
         let Some(repository) = self.repository_of_file(id)? else { return Ok(None) };
-        for earlier in self.inbound.stuck.held_up_before(id, EARLIER_MAX) {
-            // A deletion may be waiting for this very change, and nothing depends on it.
-            if self.index.record(earlier)?.is_some()
-                && self.repository_of_file(earlier)? == Some(repository)
-            {
-                return Ok(Some(earlier));
-            }
+        Ok(self.inbound.stuck.held_up_in(repository, id))
+    }
+
+    /// A file could not be placed. If it waits for a large file, so do the later changes of its repository.
+    pub(in crate::engine) fn note_wait_in_repository(&mut self, id: FileId) -> Result<(), Fatal> {
+        // A deletion may be waiting for such a change, and nothing depends on it.
+        if let Some(WaitReason::Later(_) | WaitReason::BehindLargeFile(_)) =
+            self.inbound.stuck.get(id)
+            && self.index.record(id)?.is_some()
+            && let Some(repository) = self.repository_of_file(id)?
+        {
+            self.inbound.stuck.hold_up_repository(id, repository);
         }
-        Ok(None)
+        Ok(())
     }
 
     /// A file that was changed earlier and still waits for its content, or for another such file.

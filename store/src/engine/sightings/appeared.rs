@@ -333,7 +333,12 @@ impl Engine {
         let Some(old) = row.seen.clone() else { return Ok(()) };
         let unchanged = is_unchanged(&old, &found.stat);
         let was_read = found.body.is_some();
-        let body = found.body.or_else(|| old.body.clone().filter(|_| unchanged));
+        let body = match found.body {
+            None if unchanged || self.still_has_unsent_content(id, &row, &found.stat) => {
+                old.body.clone()
+            }
+            body => body,
+        };
         let is_attached = found.attached.as_ref().is_none_or(|found| old.has(found));
         if let Some(Body::File { content, .. }) = body
             && unchanged

@@ -115,6 +115,22 @@ impl Engine {
         Ok(Some(content))
     }
 
+    /// Whether a small file that is ahead of the log has the same bytes, although its change time is new: it lost a hard
+    /// link, for example. While the watcher read it again, later changes would overtake it (P10).
+    pub(super) fn still_has_unsent_content(
+        &mut self,
+        id: LocalId,
+        row: &Placed,
+        now: &Stat,
+    ) -> bool {
+        let Some((before, content)) = self.certain_content(id, row) else { return false };
+        self.pending.is_ahead(id)
+            && now.size <= INLINE_BYTES_MAX
+            && before.same_content_hint(now)
+            && !self.databases.has(id)
+            && self.hash_small(row) == Some(content)
+    }
+
     /// The content of a file that counted as deleted and has not changed: a directory above it was renamed unwatched.
     fn content_while_gone(&self, now: &Stat, hint: Hint) -> Result<Option<ContentId>, Fatal> {
         let gone = self.deletions.held.gone.get(&now.ino);

@@ -84,6 +84,52 @@ fn a_ref_is_not_placed_before_the_pack_that_it_needs() {
     assert_eq!(fleet.hosts[2].read(".git/ref"), "after");
 }
 
+/// git puts an object in place by a hard link. No event at that name tells when it removes the other one.
+#[test]
+fn an_object_that_loses_a_hard_link_stays_before_the_ref() {
+    let mut fleet = repository();
+    let temporary = fleet.hosts[0].path("../object");
+    fleet.has_slow_offers = true;
+    fleet.hosts[0].write(PACK, &pack());
+    fleet.look(0);
+    fs::write(&temporary, "commit").unwrap();
+    fs::hard_link(&temporary, fleet.hosts[0].path(".git/object")).unwrap();
+    fleet.look(0);
+    fleet.hosts[0].write(".git/ref", "after");
+    fleet.look(0);
+    fs::remove_file(&temporary).unwrap();
+    fleet.walk(0);
+    fleet.finish_offers(0);
+    // The watcher answers nothing meanwhile.
+    for _ in 0..4 {
+        fleet.commit(0);
+        while fleet.deliver(0) || fleet.deliver(2) {}
+    }
+    assert_eq!(fleet.hosts[2].read(".git/ref"), "after");
+    assert!(fleet.hosts[2].path(".git/object").exists());
+}
+
+#[test]
+fn a_waiting_ref_that_changes_again_waits_for_the_objects_of_that_change() {
+    let mut fleet = repository();
+    fleet.loses_contents = true;
+    collect_garbage(&mut fleet);
+    fleet.settle();
+    // The first one is sent at once, and the others together.
+    for path in [".git/first", ".git/object", ".git/ref"] {
+        fleet.hosts[0].write(path, "later");
+        fleet.look(0);
+    }
+    fleet.settle();
+    let engine = fleet.hosts[2].engine();
+    let [repository, object, reference] = [".git", ".git/object", ".git/ref"]
+        .map(|path| engine.index.resolve(&rel(path)).unwrap().unwrap());
+    assert_eq!(engine.inbound.stuck.held_up_in(repository, reference), Some(object));
+    fleet.loses_contents = false;
+    fleet.converge();
+    fleet.assert_same();
+}
+
 /// A release is copied, a page is written, the link turned: the others see it in this order.
 fn deploy(fleet: &mut Fleet) {
     fs::create_dir(fleet.hosts[0].path("r1")).unwrap();
