@@ -58,6 +58,19 @@ impl Watcher {
         }
     }
 
+    /// Tries again at once to list what the next cut of a directory needs. Without a watch there, the cut would lack
+    /// changes. Another failure has the store look for itself.
+    pub(crate) fn retry_unlisted_for_cut(&mut self, directory: &RelPath) {
+        if !self.cuts.has(directory) {
+            return;
+        }
+        let needed = self.unreadable.unlisted().filter(|key| self.concerns(key, directory));
+        for key in needed.cloned().collect::<Vec<_>>() {
+            self.push_fresh(key.clone(), EnterReason::Appeared);
+            self.unreadable.remove(&mut self.tree, key);
+        }
+    }
+
     /// Walks the places where another file system was mounted and is not any more. No event reports
     /// that, and the files that the mount hid belong to the folder again.
     pub(crate) fn check_mounts(&mut self) {

@@ -28,6 +28,7 @@ pub(crate) struct ServiceFlush {
 impl ServiceFlush {
     pub(crate) fn begin(id: u64, directory: RelPath, watcher: &mut Watcher) -> Self {
         watcher.sweep_at(&directory);
+        watcher.retry_unlisted_for_cut(&directory);
         Self { id, directory, hurried_walk: None, awaited: None }
     }
 

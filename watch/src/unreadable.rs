@@ -46,6 +46,22 @@ impl Unreadable {
         }
     }
 
+    /// The directories below the top that could not be listed.
+    pub(crate) fn unlisted(&self) -> impl Iterator<Item = &Key> {
+        self.things
+            .iter()
+            .filter(|(_, tried)| **tried == Tried::Listing)
+            .filter_map(|(at, _)| at.as_ref())
+    }
+
+    /// Removes a path that is tried before its time, and releases its directory in `tree`.
+    pub(crate) fn remove(&mut self, tree: &mut Tree, key: Key) {
+        let dir = key.dir;
+        if self.things.remove(&Some(key)).is_some() {
+            tree.release(dir);
+        }
+    }
+
     /// Takes all of them when it is time to try again. The caller must release their directories.
     pub(crate) fn take_due(&mut self, now: Instant) -> BTreeMap<Option<Key>, Tried> {
         if self.next.is_none_or(|next| now < next) {
@@ -60,7 +76,8 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
     use pickbox_fs::simulated::FileSystem;
-    use pickbox_types::observation::{Seen, Sighting};
+    use pickbox_types::name::RelPath;
+    use pickbox_types::observation::{OwnService, Seen, Sighting, WatchRequest};
     use rustix::io::Errno;
 
     use super::*;
@@ -137,6 +154,23 @@ mod tests {
         assert_eq!(content(world.after(RETRY_EVERY / 2)), None, "not yet");
         assert_eq!(content(world.after(RETRY_EVERY / 2)).as_deref(), Some(&b"newer"[..]));
         assert_eq!(content(world.after(RETRY_EVERY)), None, "and never again");
+    }
+
+    #[test]
+    fn a_cut_has_the_files_of_a_directory_that_once_could_not_be_opened() {
+        let mut world = World::refusing(&["openat2 folder/d/new"]);
+        let directory = RelPath::new("d").unwrap();
+        let service = OwnService { directory: directory.clone(), began_ms: 0, has_cuts: true };
+        world.after(Duration::ZERO);
+        world.steps.ask(WatchRequest::Services(vec![service]), world.now);
+        world.fs.make_dir("folder/d/new").unwrap();
+        assert!(!has_listed(&world.after(Duration::ZERO), "d/new"));
+        world.all_succeeds();
+        world.fs.write("folder/d/new/f", b"text").unwrap();
+        for (flush, is_listed) in [(1, true), (2, false)] {
+            world.steps.ask(WatchRequest::FlushService(flush, directory.clone()), world.now);
+            assert_eq!(has_listed(&world.after(Duration::ZERO), "d/new"), is_listed);
+        }
     }
 
     #[test]
