@@ -123,6 +123,8 @@ pub(crate) struct Mark {
     /// For a file in a new directory: when it came there, since no event says so. `None` once it
     /// was examined.
     found: Option<Time>,
+    /// The mark of the name from which the file was renamed, while that is due right after this one.
+    former: Option<u64>,
     wait: Wait,
 }
 
@@ -378,8 +380,36 @@ impl Marks {
             return Noted::Vanished;
         }
         self.merge(&mut mark, what, now);
+        if matches!(what, NameEvent::Modified | NameEvent::Closed | NameEvent::Went)
+            && let Some(former) = mark.former.take()
+        {
+            self.delay_former_name(former, now);
+        }
         self.put(mark);
         Noted::Merged
+    }
+
+    /// A renamed file has changed again, which delays the look at it. Its former name waits with the deletions: if that
+    /// were reported first, the store would send a deletion and a new file.
+    fn delay_former_name(&mut self, id: u64, now: Instant) {
+        let Some(mut mark) = self.remove(id) else { return };
+        let is_vacant = !mark.hint.has(Hint::CREATED.with(Hint::MOVED_HERE).with(Hint::SCANNED));
+        if is_vacant && !mark.hint.has(Hint::ASKED) {
+            let order = self.next_id();
+            mark.wait = self.gather_deletion(order, now);
+        }
+        self.put(mark);
+    }
+
+    /// Counts a deletion, and returns its wait for further ones.
+    fn gather_deletion(&mut self, order: u64, now: Instant) -> Wait {
+        self.went_count += 1;
+        // A mark that is being examined is not in the set: it may be put back unchanged.
+        if self.went.is_empty() || self.went_first.is_none() {
+            self.went_first = Some(now);
+        }
+        self.went_last = Some(now);
+        Wait::Deletes(order)
     }
 
     fn note_new(&mut self, key: &Key, what: NameEvent, now: Instant) -> Noted {
@@ -407,6 +437,7 @@ impl Marks {
             deferred: false,
             handed: None,
             found: None,
+            former: None,
             wait: Wait::Until(now, id),
         };
         self.merge(&mut mark, what, now);
@@ -449,23 +480,23 @@ impl Marks {
                 mark.wait = at_once;
             }
             NameEvent::Went => {
-                self.went_count += 1;
                 // In an exchange the name is back at once.
                 mark.hint = Hint::WENT.with(mark.hint.only(Hint::ASKED.with(CHANGED)));
                 (mark.created, mark.unclosed, mark.handed) = (None, None, None);
                 mark.forget_writer();
-                mark.wait = Wait::Deletes(order);
-                // A mark that is being examined is not in the set: it may be put back unchanged.
-                let first = self.went_first.filter(|_| !self.went.is_empty());
-                self.went_first = first.or(Some(now));
-                self.went_last = Some(now);
+                mark.wait = self.gather_deletion(order, now);
             }
             NameEvent::Attributes => mark.hint = mark.hint.with(Hint::ATTRIBUTES),
             NameEvent::Found(hint) => {
                 mark.hint = mark.hint.with(hint);
                 // The store asked for it, or it was in a list of names.
                 mark.born = false;
-                if hint.has(Hint::ASKED) || matches!(mark.wait, Wait::Deletes(_)) {
+                let is_hurried = match mark.wait {
+                    // One that is due keeps its place before later changes.
+                    Wait::Until(due, _) => due > now && hint.has(Hint::ASKED),
+                    Wait::Deletes(_) => true,
+                };
+                if is_hurried {
                     mark.wait = at_once;
                 }
             }
@@ -503,6 +534,9 @@ impl Marks {
         }
         if matches!(mark.wait, Wait::Deletes(_)) && !is_transient(to.name.as_bytes()) {
             mark.wait = Wait::Until(now, self.next_id());
+            if let Some(new) = self.by_key.get(to).and_then(|id| self.by_id.get_mut(id)) {
+                new.former = Some(mark.id);
+            }
         }
         self.put(mark);
     }

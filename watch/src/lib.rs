@@ -53,10 +53,13 @@ mod lone_deletion;
 mod moves;
 mod notices;
 mod old_paths;
+#[cfg(test)]
+mod order_tests;
 mod reach;
 mod recheck;
 #[cfg(test)]
 mod rename_tests;
+mod repositories;
 mod run;
 mod service_files;
 mod services;

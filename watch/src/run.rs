@@ -26,7 +26,7 @@ const CONTROLS_MAX: usize = 256;
 /// Time for examining paths before the kernel's queue is read again.
 const LOOK_SLICE: Duration = Duration::from_millis(2);
 /// Directory entries that are listed before the kernel's queue is read again.
-const LIST_ENTRIES: usize = 256;
+pub(crate) const LIST_ENTRIES: usize = 256;
 /// Requests that are accepted in one turn.
 const ASKS_PER_TURN: usize = 256;
 /// Pause before a full channel is tried again.

@@ -160,9 +160,7 @@ impl Watcher {
         if self.is_left_alone(&mark, place, dir) {
             return self.tree.release(mark.key.dir);
         }
-        // A file that was hard-linked here, as git does with objects, already has its content.
-        let newborn =
-            mark.is_newborn(now) && dir.stat(&mark.key.name).is_ok_and(|stat| is_untouched(&stat));
+        let newborn = self.awaits_first_writer(&mark, dir, now);
         let hint = match mark.hint.without(Hint::HOT) {
             _ if newborn => Hint::default(),
             hint if hint.has(Hint::CREATED) => hint.with(Hint::WROTE),
@@ -174,14 +172,8 @@ impl Watcher {
             mark = tried_often;
         }
         if let Some(stat) = seen.stat().filter(|stat| stat.kind != Kind::Directory) {
-            if self.is_replaced_again(&mark, now) {
-                return self.dirty.put_back(mark, Some(now + LINK_PAUSE));
-            }
-            self.tell_found(mark.zone, stat.ctime, now);
-            if stat.kind == Kind::Symlink && self.is_early_link(&mark, stat.ctime, now) {
-                // New directories are listed between the looks, and other marks need not wait for that.
-                return self.dirty.put_back(mark, self.fresh.has_work().then(|| now + LINK_PAUSE));
-            }
+            let Some(in_turn) = self.after_earlier_changes(mark, stat, now) else { return };
+            mark = in_turn;
         }
         if matches!(seen, Seen::Directory(_)) && mark.hint.has(Hint::ATTRIBUTES) {
             self.tell_went_below(&mark.key, now);
@@ -225,6 +217,42 @@ impl Watcher {
                 self.report_delay(&mark, place, dir, now);
             }
         }
+    }
+
+    /// Reports the changes that have to come before a file or link. Returns its mark, unless that was put back to wait
+    /// for more of them.
+    fn after_earlier_changes(&mut self, mark: Mark, stat: &Stat, now: Instant) -> Option<Mark> {
+        if self.is_replaced_again(&mark, now) {
+            self.dirty.put_back(mark, Some(now + LINK_PAUSE));
+            return None;
+        }
+        self.tell_found(mark.zone, stat.ctime, now);
+        if stat.kind == Kind::Symlink && self.is_early_link(&mark, stat.ctime, now) {
+            // New directories are listed between the looks, and other marks need not wait for that.
+            self.dirty.put_back(mark, self.fresh.has_work().then(|| now + LINK_PAUSE));
+            return None;
+        }
+        if let Some(objects) = self.objects_before(&mark, stat.ctime, now) {
+            // It keeps its place: a later file of the repository may name it.
+            self.dirty.put_back(mark, None);
+            self.list_objects(objects, now);
+            return None;
+        }
+        Some(mark)
+    }
+
+    /// Whether a file is so new that its writer may not show yet. One that was hard-linked here, as git does with objects,
+    /// is complete. Within one tick of the clock, the only sign of that is a content without a write.
+    fn awaits_first_writer(&mut self, mark: &Mark, dir: &Dir, now: Instant) -> bool {
+        if !mark.is_newborn(now) {
+            return false;
+        }
+        let Ok(stat) = dir.stat(&mark.key.name) else { return false };
+        is_untouched(&stat)
+            && (stat.kind != Kind::File
+                || stat.size == 0
+                || mark.unclosed.is_some()
+                || self.has_unread(&mark.key, EventMask::MODIFY))
     }
 
     /// Examines the name of a mark. A file that a program is writing is [`Seen::Busy`].
@@ -322,11 +350,11 @@ impl Watcher {
         self.tells_found = false;
     }
 
-    /// Whether a file that is saved by rename was saved again since the events were read. The look may have found that
+    /// Whether a file was saved again by a rename since the events were read. The look may have found that
     /// version, which must come after the changes before it (P10).
     fn is_replaced_again(&mut self, mark: &Mark, now: Instant) -> bool {
         self.turn_of == Some(mark.id)
-            && mark.hint.has(Hint::PAIRED)
+            && mark.hint.has(Hint::PAIRED.with(Hint::ASKED))
             && now < mark.first + REPLACED_WAIT_MAX
             && self.has_unread(&mark.key, EventMask::MOVED_TO)
     }

@@ -107,13 +107,16 @@ fn an_exact_restore_gives_the_former_tree_and_can_be_undone() {
     shell(&cluster, 0, "chmod -R u+w .");
 }
 
+/// The daemon finds all changes at once, as on a busy host, and must still recognise the renames.
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_restore_keeps_what_came_later() {
     let cluster = Cluster::start(2);
     let at = shell(&cluster, 0, SITE);
     let good = tree(&cluster);
-    shell(&cluster, 1, MISTAKES);
+    let pid = cluster.daemon(1).pid().unwrap();
+    cluster.daemon(1).freeze();
+    shell(&cluster, 1, &format!("trap 'kill -CONT {pid}' EXIT; {MISTAKES}"));
     cluster.assert_prints(0, &["restore", &format!("site{at}")], 0, &["moved aside from site/dir"]);
     let mut now = tree(&cluster);
     assert!(good.iter().all(|(path, entry)| now.remove(path).as_ref() == Some(entry)));
