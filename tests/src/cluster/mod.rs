@@ -38,6 +38,7 @@ use pickbox_admin::status::{MemberReport, MemberRole, Role};
 use pickbox_raft::clock;
 use pickbox_store::ignored::is_own;
 use pickbox_store::name::RelPath;
+use pickbox_store::problem_kind::ProblemKind;
 
 pub use browser::Browser;
 pub use daemon::{Daemon, Signal, daemon_program, tool_program};
@@ -340,14 +341,16 @@ impl Cluster {
         leader.expect("one leads")
     }
 
-    /// Waits until all running nodes know all nodes as voters.
+    /// Waits until all running nodes know all nodes as voters that have joined.
     pub fn await_members(&self) {
         let count = self.count();
         self.await_that("all nodes are voters", |cluster| {
             cluster.running().into_iter().all(|number| {
                 cluster.status(number).is_some_and(|report| {
                     let voters = report.members.iter().filter(|one| one.role == MemberRole::Voter);
-                    report.leader_id.is_some() && voters.count() == count
+                    let is_joining =
+                        report.reasons.iter().any(|it| it.kind == ProblemKind::Joining);
+                    report.leader_id.is_some() && voters.count() == count && !is_joining
                 })
             })
         });

@@ -49,13 +49,16 @@ pub(crate) fn await_members(nodes: &[LocalNode], started: &mut [Started]) -> Res
     Ok(())
 }
 
-/// Waits until no running node knows of a member that is fetching the history. A long history takes longer than this
-/// waits, and the status then says so.
+/// Waits until no running node knows of a member that is fetching the state or the history. That can take longer than
+/// this waits, and the status then says so.
 pub(crate) fn await_history(nodes: &[LocalNode], started: &mut [Started]) {
     let all: Vec<&LocalNode> = nodes.iter().collect();
     let _ = wait(&all, started, |node| {
         let reasons = ask::fetch_status(node.admin).map(|report| report.reasons);
-        let is_filling = reasons.iter().flatten().any(|it| it.kind == ProblemKind::HistoryFilling);
+        let is_filling = reasons
+            .iter()
+            .flatten()
+            .any(|it| matches!(it.kind, ProblemKind::Joining | ProblemKind::HistoryFilling));
         (!is_filling).then_some(())
     });
 }

@@ -6,6 +6,7 @@ use pickbox_raft::core::ids::{Index, NodeId};
 
 use crate::engine::ports::{Answer, PeerReport, Request};
 use crate::node_status::NodeStatus;
+use crate::problem_kind::ProblemKind;
 
 /// A status is not requested again for so long.
 pub(in crate::engine) const FRESH_MS: u64 = 250;
@@ -29,7 +30,7 @@ struct CachedStatus {
     heard: Option<(u64, Box<NodeStatus>)>,
     /// Whether a message could not be sent to it since then.
     is_unreachable: bool,
-    /// Whether it has confirmed a later entry since then.
+    /// Whether the answer must not be reused: the node was joining, or has confirmed a later entry since.
     is_outdated: bool,
 }
 
@@ -140,7 +141,13 @@ impl PeerStatusCache {
         now_ms: u64,
     ) {
         if let Some(known) = self.known.get_mut(&from) {
-            *known = CachedStatus { heard: Some((now_ms, status)), ..CachedStatus::default() };
+            // That problem usually ends within milliseconds, and a script checks the status right after.
+            let is_outdated = status.typed_alarms.iter().any(|it| it.kind == ProblemKind::Joining);
+            *known = CachedStatus {
+                heard: Some((now_ms, status)),
+                is_outdated,
+                ..CachedStatus::default()
+            };
         }
     }
 

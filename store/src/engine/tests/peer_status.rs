@@ -6,6 +6,7 @@ use std::sync::mpsc::Receiver;
 use pickbox_raft::core::ids::NodeId;
 
 use super::fleet::{Fleet, rel, share};
+use crate::alarm::Alarm;
 use crate::contents::{AdvancingOffers, ContentEvent, Ticket, TransferProgress};
 use crate::engine::cluster::latency_tracker::{FOLLOW_EVERY_MS, GIVE_UP_MS};
 use crate::engine::cluster::peer_status_cache::{
@@ -14,6 +15,7 @@ use crate::engine::cluster::peer_status_cache::{
 use crate::engine::cluster::stall_detector::{LATE_MS, SAMPLE_MS};
 use crate::engine::ports::{Answer, Event, PeerReport, Query, Scope, StoreStatus};
 use crate::node_status::{NodeStatus, OverdueWork, WorkKind};
+use crate::problem_kind::ProblemKind;
 use crate::transfers::{Direction, TransferCounts};
 
 fn look(answers: &Receiver<Answer>) -> (StoreStatus, Vec<PeerReport>) {
@@ -97,6 +99,22 @@ fn a_status_after_a_wait_includes_the_awaited_entry() {
     let Answer::Placed(index) = fleet.ask(0, wait) else { panic!("not placed") };
     let (_, others) = glance(&mut fleet);
     assert_eq!(others[0].vitals.as_ref().unwrap().1.applied_index, index.get());
+}
+
+#[test]
+fn a_node_that_has_joined_is_not_shown_as_joining() {
+    let mut fleet = Fleet::new(2);
+    let (status, _) = glance(&mut fleet);
+    let joining =
+        NodeStatus::of(&status).with_alarms(vec![Alarm::new(ProblemKind::Joining, "loading")]);
+    let engine = fleet.hosts[0].engine();
+    engine.cluster.peer_statuses.take_status(
+        NodeId::new(2),
+        Box::new(joining),
+        engine.clock.now_ms,
+    );
+    let (_, others) = glance(&mut fleet);
+    assert_eq!(others[0].vitals.as_ref().unwrap().1.alarms, [""; 0]);
 }
 
 /// Who looks wants to see what is wrong, and soon.

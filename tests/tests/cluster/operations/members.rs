@@ -346,6 +346,8 @@ fn the_tool_grows_and_shrinks_a_local_cluster() {
     let started = cluster(&["start", "-n", "1", "-p", &port, "-a", &admin_port]);
     assert_eq!(code(&started), Some(0), "{started:?}");
     assert_eq!(code(&cluster(&["add", "-n", "2"])), Some(0));
+    let status = tool(&["status", "--addr", &address]);
+    assert!(!text(&status).contains("still loading"), "{status:?}");
     let (peer, _) = free_pair();
     let node_addr = format!("127.0.0.1:{peer}");
     let leader = format!("127.0.0.1:{port}");

@@ -86,6 +86,13 @@ fn run(cluster: &Cluster, node: usize, uid: u32, line: &str) -> Result<String, S
     result(tool(cluster, node, (uid, "--clear-groups"), line))
 }
 
+/// The status as the user `web` gets it. It is printed with any exit code, and that depends on the other nodes.
+fn status_for_web(cluster: &Cluster, node: usize) -> String {
+    let output = tool(cluster, node, (WEB, "--clear-groups"), "status --json").output().unwrap();
+    assert!(!output.stdout.is_empty(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
 fn is_denied(result: &Result<String, String>) -> bool {
     result.as_ref().is_err_and(|text| text.contains("(denied)"))
 }
@@ -145,7 +152,7 @@ fn a_writer_reaches_its_own_node_and_learns_no_names() {
     cluster.await_converged();
     for node in 0..3 {
         set_mode(cluster.folder(node), 0o755);
-        let status = run(&cluster, node, WEB, "status --json").unwrap_or_else(|text| text);
+        let status = status_for_web(&cluster, node);
         let name = &cluster.daemon(node).name;
         assert!(status.contains(&format!("\"node_id\":\"{name}\",\"cluster_id\"")), "{status}");
     }
@@ -164,7 +171,7 @@ fn a_writer_reaches_its_own_node_and_learns_no_names() {
     assert!(told[0].contains(" open, ") && told[0].contains("(partial)"), "{told:?}");
     assert!(told.iter().all(|text| *text == told[0] && !text.contains("secret")), "{told:?}");
     run(&cluster, 1, WEB, "flush uploads").unwrap();
-    let status = run(&cluster, 1, WEB, "status --json").unwrap_or_else(|text| text);
+    let status = status_for_web(&cluster, 1);
     assert!(!status.contains("secret"), "{status}");
     drop(open);
 
