@@ -123,6 +123,22 @@ fn a_late_sighting_from_between_two_corrections_is_no_edit() {
 }
 
 #[test]
+fn the_way_back_from_an_unreported_correction_is_no_edit() {
+    let Some((mut fleet, service)) = with_files(&[ROOT, ALICE]) else { return };
+    fleet.hosts[1].write("d/f", "not reported yet");
+    service.set_accounts(&[ROOT, ("alice", 3000)]);
+    fleet.pass(1, 100);
+    let there = fleet.see(1, &rel("d/f")).unwrap();
+    service.set_accounts(&[ROOT]);
+    (0..3).for_each(|_| fleet.pass(1, 2_000));
+    let back = fleet.see(1, &rel("d/f")).unwrap();
+    fleet.tell(1, there);
+    fleet.tell(1, back);
+    fleet.converge();
+    assert_eq!(fleet.owners("d/f"), [(1000, 1000), (2000, 2000)]);
+}
+
+#[test]
 fn the_number_that_stands_for_a_missing_account_is_not_sent() {
     for (accounts, id) in [(&[ROOT][..], 1000), (&[ROOT, BOB], 0)] {
         let Some((mut fleet, _)) = with_files(accounts) else { return };

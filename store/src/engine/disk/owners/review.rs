@@ -115,6 +115,7 @@ impl Engine {
                 let local = accounts.local_owner(*kind, account, *held)?;
                 let change = Renumbering { from: *held, to: local.id.unwrap_or(*held) };
                 if change.to == change.from || !self.can_give_to(*kind, change.to) {
+                    self.disk.owners.stand_ins.note_right_owner(*kind, account, *held);
                     return Ok(Verdict {
                         local: LocalAccount { id: Some(*held), ..local },
                         is_wrong: false,

@@ -74,7 +74,7 @@ impl StandIns {
     ) -> bool {
         let all = || self.current.owners.get(&(kind, account.clone())).into_iter().flatten();
         before == now
-            || all().any(|it| it.from == before) && all().any(|it| it.to == now)
+            || all().any(|it| [it.from, it.to].contains(&before)) && all().any(|it| it.to == now)
             || self.may_be_undone && all().any(|it| it.from == now)
     }
 
@@ -93,6 +93,15 @@ impl StandIns {
         };
         add(&mut self.current);
         self.is_unsaved |= add(&mut self.durable);
+    }
+
+    /// The number that some rows have for an account is right. If it was wrong a moment ago, their files may have
+    /// another one by now, and the way back is a correction too.
+    pub(super) fn note_right_owner(&mut self, kind: AccountKind, account: &Account, id: u32) {
+        let mut begun = self.current.owners.get(&(kind, account.clone())).into_iter().flatten();
+        if begun.any(|it| it.from == id) {
+            self.note_owner(kind, account, Renumbering { from: id, to: id });
+        }
     }
 
     /// Notes the number that new ACL entries for an account get, and returns whether earlier ones must be corrected. Those
