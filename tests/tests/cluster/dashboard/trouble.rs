@@ -144,7 +144,8 @@ fn the_cuts_of_a_service_share_rows_and_a_pinned_one_lists_its_files() {
     cluster.await_content("app/rows", "5\n");
 
     press(&browser, "Overview");
-    work(&cluster, 1, "rm -r many");
+    // In one step: a slow `rm -r` could be sent in parts.
+    work(&cluster, 1, &format!("mv many {}", cluster.root().join("gone").display()));
     press(&browser, "Review the files");
     browser.await_text(&format!(" --folder {}", cluster.folder(0).display()));
     press(&browser, "List all files");

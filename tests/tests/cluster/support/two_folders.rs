@@ -4,6 +4,7 @@ use pickbox_tests::cluster::hosts::are_wanted;
 use pickbox_tests::cluster::{Network, Shell, daemon_program, tool_program};
 use tempfile::TempDir;
 
+/// `hold` removes its files in one step: the first deletion of a slow `rm -r` would be sent alone.
 const FUNCTIONS: &str = r#"
 await() { until "$@" >/dev/null 2>&1; do sleep 0.1; done; }
 start() { pickboxd --config /etc/pickbox/$1.toml 2>>$1.log & echo $! >$1.pid; await pickbox flush --folder /srv/$2; }
@@ -16,7 +17,7 @@ folder() {
 by_hand() { pickboxd --config none --node-id web2 --data-dir /srv/$1 --port $2 --dashboard-port 0 "${@:3}" 2>$1.log & await pickbox flush --folder /srv/$1; }
 hold() {
     mkdir /srv/$1/d; for i in {1..150}; do echo $i >/srv/$1/d/$i; done; pickbox flush /srv/$1
-    rm -r /srv/$1/d; while pickbox held --folder $1; do sleep 0.1; done
+    mv /srv/$1/d $(mktemp -dp /srv); while pickbox held --folder $1; do sleep 0.1; done
 }
 conflict() {
     pickbox pause --folder /srv/$1-peer test
