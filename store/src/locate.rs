@@ -40,6 +40,12 @@ pub trait Catalog {
     /// Some files that hold a content.
     fn holders(&self, content: ContentId) -> Result<Vec<LocalFile>, IndexError>;
 
+    /// Some files that held a content and are being read again, as the newest ones are after a start. They may have been
+    /// edited, so they are only a source of chunks, each of which is verified.
+    fn unread_holders(&self, _content: ContentId) -> Result<Vec<LocalFile>, IndexError> {
+        Ok(Vec::new())
+    }
+
     /// Whether a file of the log has a content.
     fn is_current(&self, content: ContentId) -> Result<bool, IndexError>;
 
@@ -61,25 +67,16 @@ pub trait Catalog {
 
 impl Catalog for Reader {
     fn holders(&self, content: ContentId) -> Result<Vec<LocalFile>, IndexError> {
-        // A node that lags still has versions in its folder that the log has displaced.
-        let mut found = Vec::new();
-        for candidates in [Self::holders_of_content, Self::former_holders_of_content] {
-            let files = candidates(self, content, CANDIDATES_MAX)?;
-            let tables = if files.is_empty() { None } else { ReadTables::open(self)? };
-            let Some(tables) = tables else { continue };
-            for file in files {
-                if let Some((id, row)) = tables.of_file(file)?
-                    && row.content() == Some(content)
-                    && found.len() < PLACES_MAX
-                {
-                    found.extend(local_file(&tables, id, &row)?);
-                }
+        find_files(self, content, Placed::content)
+    }
+
+    fn unread_holders(&self, content: ContentId) -> Result<Vec<LocalFile>, IndexError> {
+        find_files(self, content, |row| {
+            match (&row.seen.as_ref()?.body, &row.base.as_ref()?.view.body) {
+                (None, Body::File { content, .. }) => Some(*content),
+                _ => None,
             }
-            if !found.is_empty() {
-                break;
-            }
-        }
-        Ok(found)
+        })
     }
 
     fn is_current(&self, content: ContentId) -> Result<bool, IndexError> {
@@ -96,7 +93,9 @@ impl Catalog for Reader {
         for row in tables.rows(asked)?.take(PAGE_ROWS) {
             let (id, row) = row?;
             rows.start = id.get() + 1;
-            files.extend(local_file(&tables, id, &row)?);
+            if let Some(content) = row.content() {
+                files.extend(local_file(&tables, id, &row, content)?);
+            }
         }
         Ok(files)
     }
@@ -113,11 +112,39 @@ impl Catalog for Reader {
     }
 }
 
+/// Some files for whose rows `content_of` gives this content.
+fn find_files(
+    reader: &Reader,
+    content: ContentId,
+    content_of: fn(&Placed) -> Option<ContentId>,
+) -> Result<Vec<LocalFile>, IndexError> {
+    // A node that lags still has versions in its folder that the log has displaced.
+    let mut found = Vec::new();
+    for candidates in [Reader::holders_of_content, Reader::former_holders_of_content] {
+        let files = candidates(reader, content, CANDIDATES_MAX)?;
+        let tables = if files.is_empty() { None } else { ReadTables::open(reader)? };
+        let Some(tables) = tables else { continue };
+        for file in files {
+            if let Some((id, row)) = tables.of_file(file)?
+                && content_of(&row) == Some(content)
+                && found.len() < PLACES_MAX
+            {
+                found.extend(local_file(&tables, id, &row, content)?);
+            }
+        }
+        if !found.is_empty() {
+            break;
+        }
+    }
+    Ok(found)
+}
+
 fn local_file(
     tables: &ReadTables,
     id: LocalId,
     row: &Placed,
+    content: ContentId,
 ) -> Result<Option<LocalFile>, IndexError> {
-    let (Some(content), Some(seen)) = (row.content(), &row.seen) else { return Ok(None) };
+    let Some(seen) = &row.seen else { return Ok(None) };
     Ok(tables.path_of(row)?.map(|path| LocalFile { row: id, path, stat: seen.stat, content }))
 }

@@ -47,8 +47,8 @@ impl ContentWorker {
         if self.has_room_for_list()
             && !self.lists.readers.contains_key(&source)
             && !self.parts.chunks.has(content)
-            && let Some(file) =
-                self.open_content(content).filter(|file| file.size() > INLINE_BYTES_MAX)
+            && let Some(file) = self.open_content(content).or_else(|| self.open_unread(content))
+            && file.size() > INLINE_BYTES_MAX
         {
             self.begin_list(source, file);
             self.lists.bases.insert(source);

@@ -112,7 +112,15 @@ impl ContentWorker {
     /// A file that has, or had a moment ago, most chunks of a content.
     pub(super) fn open_donor(&self, content: ContentId) -> Option<ContentFile> {
         let rotten = || self.open_live(self.holders(content).into_iter());
-        self.open_content(content).or_else(|| self.lists.offered(content)).or_else(rotten)
+        self.open_content(content)
+            .or_else(|| self.lists.offered(content))
+            .or_else(rotten)
+            .or_else(|| self.open_unread(content))
+    }
+
+    /// A file that probably still has a content. If the index fails, its chunks are only fetched instead.
+    pub(super) fn open_unread(&self, content: ContentId) -> Option<ContentFile> {
+        self.open_live(self.parts.catalog.unread_holders(content).ok()?.into_iter())
     }
 
     pub(super) fn open_live(

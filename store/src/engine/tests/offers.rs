@@ -11,6 +11,7 @@ use crate::contents::{ContentCommand, ContentEvent, EndedOffer, Ticket};
 use crate::engine::Event;
 use crate::engine::inbound::staged::{staged_file_name, whole_name};
 use crate::engine::inbound::wait_reason::WaitReason;
+use crate::locate::Catalog;
 use pickbox_raft::api::{Delivery, ProposalError};
 use pickbox_raft::core::ids::{Incarnation, Index, NodeId};
 
@@ -390,4 +391,18 @@ fn a_late_holder_of_the_former_version_hides_no_edit() {
     // Nobody looks again: all that happened was told.
     assert_eq!(fleet.hosts[1].read("f"), text[1..]);
     fleet.assert_same();
+}
+
+#[test]
+fn a_file_that_is_read_again_after_a_start_is_still_a_source_of_chunks() {
+    let (mut fleet, text) = (Fleet::new(2), "large ".repeat(10_000));
+    share(&mut fleet, 0, "f", &text);
+    fleet.kill(1);
+    fleet.has_slow_offers = true;
+    fleet.start(1);
+    fleet.settle();
+    let (catalog, content) =
+        (fleet.hosts[1].engine().index.reader(), ContentId::of(text.as_bytes()));
+    assert_eq!(catalog.holders(content).unwrap(), []);
+    assert_eq!(catalog.unread_holders(content).unwrap().len(), 1);
 }
