@@ -90,8 +90,8 @@ impl Engine {
             WatchRequest::Services(_) => self.tell_watcher_services(),
             WatchRequest::ReportOpenDatabases => self.databases.is_watcher_told = false,
             WatchRequest::Examine(_) | WatchRequest::Rescan(_) => {
-                let at_ms = self.clock.now_ms + LOOK_MS;
-                self.pending.await_look(LocalId::ROOT, Look { at_ms, delays_adoption: true });
+                let look = Look::until(self.clock.now_ms + LOOK_MS);
+                self.pending.await_look(LocalId::ROOT, Look { delays_adoption: true, ..look });
             }
         }
     }
@@ -230,7 +230,7 @@ impl Engine {
         Ok(())
     }
 
-    /// A flush waits for these: a series of deletions ends, and a database that rests or was locked is copied.
+    /// A flush waits for these: a series of deletions ends, and a file that rests or a database that was locked is read.
     fn hurry(&mut self, items: &BTreeSet<PendingItem>) -> Result<(), Fatal> {
         for item in items {
             let PendingItem::Row(id) = *item else { continue };
@@ -238,7 +238,7 @@ impl Engine {
             if self.pending.is_weighing(id) {
                 self.deletions.held.series.flush();
             }
-            if self.databases.has(id) && self.pending.awaits_look(id) {
+            if self.pending.is_resting(id) {
                 self.look_again(id)?;
             }
         }

@@ -14,7 +14,6 @@ use crate::contents::{Reading, Ticket};
 use crate::engine::clients::pending_transactions::Part;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
-use crate::engine::outbound::snapshot_offers::REPLAN_MS;
 use crate::engine::ports::{Outgoing, WatchRequest};
 use crate::engine::state::Engine;
 use crate::folder::{Dir, Stat};
@@ -213,9 +212,7 @@ impl Engine {
             copies.pace.hurry(now_ms);
         }
         match copies.pace.plan(now_ms) {
-            CopyPlan::Rest { until_ms } => {
-                self.await_look(id, row, until_ms.min(now_ms + REPLAN_MS))?;
-            }
+            CopyPlan::Rest { until_ms } => self.rest_until(id, row, until_ms)?,
             CopyPlan::Copy(effort) => {
                 copies.stamp = dir.ok().and_then(|dir| DatabaseStamp::of(&dir, &row.name));
                 let group = (self.peers(), self.quorum());

@@ -50,7 +50,7 @@ impl Engine {
         let waits =
             both.is_none_or(|(actual, base)| actual != base.view) || !self.is_logged(row)?;
         if waits {
-            self.pending.await_look(id, Look { at_ms: u64::MAX, delays_adoption: true });
+            self.pending.await_look(id, Look { delays_adoption: true, ..Look::until(u64::MAX) });
         }
         Ok(waits)
     }

@@ -30,7 +30,7 @@ pub(in crate::engine) const PATIENCE_MS: u64 = 30_000;
 const FLUSH_PATIENCE_MS: u64 = 2_000;
 /// A file that has not changed for so long needs no snapshot.
 const QUIET_MS: u64 = 2_000;
-/// The shortest time between two snapshots of a file.
+/// The shortest time between two snapshots of a file, unless the first is in the log and a flush waits for the second.
 const REST_MS_MIN: u64 = 250;
 /// Versions of a file in a row that are read in place without a rest.
 const FREE_VERSIONS: u64 = 8;
@@ -122,9 +122,11 @@ impl ChangingFiles {
         };
         let due_ms = file.since_ms + patience_ms;
         let is_overdue = file.has_failed && now_ms >= due_ms && !hint.has(Hint::WHOLE_ONLY);
+        // Even a flush leaves a pause after a failure, or the file would be copied in vain all the time.
+        let is_hurried = urgency == Urgency::Flush && !file.has_failed && !file.is_offered;
         let until_ms = file.snapshot_ms.map_or(0, |last_ms| {
-            let is_first_overdue = is_overdue && last_ms < due_ms;
-            if is_first_overdue { 0 } else { last_ms + rest_ms.clamp(REST_MS_MIN, PATIENCE_MS) }
+            let is_due = is_hurried || is_overdue && last_ms < due_ms;
+            if is_due { 0 } else { last_ms + rest_ms.clamp(REST_MS_MIN, PATIENCE_MS) }
         });
         if is_overdue && now_ms >= until_ms {
             ReadPlan::Read(Reading::SnapshotAsItIs)

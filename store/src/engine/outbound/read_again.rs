@@ -9,6 +9,9 @@ use crate::engine::state::Engine;
 use crate::name::RelPath;
 use crate::placed::{LocalId, Placed};
 
+/// How often the plan for a resting file is renewed: it may have stopped changing.
+const REPLAN_MS: u64 = 500;
+
 impl Engine {
     /// Asks the watcher to read the file of a row again. Until then nothing is decided about it.
     pub(in crate::engine) fn look_again(&mut self, id: LocalId) -> Result<(), Fatal> {
@@ -39,10 +42,25 @@ impl Engine {
         row: &Placed,
         at_ms: u64,
     ) -> Result<(), Fatal> {
+        self.note_look(id, row, Look::until(at_ms))
+    }
+
+    /// Puts off the next version of a file until this time, or until a flush waits for it.
+    pub(in crate::engine) fn rest_until(
+        &mut self,
+        id: LocalId,
+        row: &Placed,
+        until_ms: u64,
+    ) -> Result<(), Fatal> {
+        let at_ms = until_ms.min(self.clock.now_ms + REPLAN_MS);
+        self.note_look(id, row, Look { is_rest: true, ..Look::until(at_ms) })
+    }
+
+    fn note_look(&mut self, id: LocalId, row: &Placed, look: Look) -> Result<(), Fatal> {
         // A file outside the folder comes back only when placing goes on, which is after the adoption.
         let delays_adoption = row.seen.as_ref().is_some_and(|seen| self.is_old(seen))
             && self.path_of_row(row.parent)?.is_some();
-        self.pending.await_look(id, Look { at_ms, delays_adoption });
+        self.pending.await_look(id, Look { delays_adoption, ..look });
         Ok(())
     }
 

@@ -15,8 +15,6 @@ use crate::observation::Hint;
 use crate::placed::{LocalId, Placed};
 use crate::record::Body;
 
-/// How often the plan for a resting file is renewed: it may have stopped changing, or a flush may wait for it.
-pub(in crate::engine) const REPLAN_MS: u64 = 500;
 /// How long after its snapshot was due a changing file counts as stalled.
 const OVERDUE_MS: u64 = 5_000;
 
@@ -61,8 +59,7 @@ impl Engine {
             ReadPlan::Rest { until_ms } => {
                 self.cancel_offer(id);
                 self.goes_out(id)?;
-                let at_ms = until_ms.min(now_ms + REPLAN_MS);
-                self.await_look(id, row, at_ms)?;
+                self.rest_until(id, row, until_ms)?;
             }
         }
         Ok(true)

@@ -508,6 +508,11 @@ impl Pending {
         self.table.get(id).is_some_and(|work| work.look.is_some())
     }
 
+    /// Whether the look at a row was put off to space its versions.
+    pub(super) fn is_resting(&self, id: LocalId) -> bool {
+        self.table.get(id).and_then(|work| work.look).is_some_and(|look| look.is_rest)
+    }
+
     /// The rows that wait for a look.
     pub(super) fn looks(&self) -> impl Iterator<Item = (LocalId, Look)> + '_ {
         self.with(Group::Look, |work| work.look)

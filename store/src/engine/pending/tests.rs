@@ -14,7 +14,7 @@ use crate::folder::Folder;
 
 const ONE: LocalId = LocalId::new(11);
 const TWO: LocalId = LocalId::new(12);
-const LOOK: Look = Look { at_ms: 2_000, delays_adoption: false };
+const LOOK: Look = Look::until(2_000);
 
 fn some_stat() -> Stat {
     Folder::open(&std::env::temp_dir()).unwrap().root().stat_self().unwrap()

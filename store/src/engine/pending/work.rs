@@ -57,6 +57,15 @@ pub(in crate::engine) struct Look {
     pub(in crate::engine) at_ms: u64,
     /// Whether the adoption of a folder has to wait for it: the file was there before the node joined.
     pub(in crate::engine) delays_adoption: bool,
+    /// Whether it was put off only to space the versions of the file. A flush does not wait for that.
+    pub(in crate::engine) is_rest: bool,
+}
+
+impl Look {
+    /// One that is repeated at this time, unless the watcher has reported the file by then.
+    pub(in crate::engine) const fn until(at_ms: u64) -> Self {
+        Self { at_ms, delays_adoption: false, is_rest: false }
+    }
 }
 
 /// The offer of a row's large file to the other nodes.

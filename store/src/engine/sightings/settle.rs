@@ -239,7 +239,7 @@ impl Engine {
             if self.awaits_adoption_decision() {
                 // Its offer could not be proposed, and would keep a slot that the reading of an existing file needs.
                 let at_ms = self.clock.now_ms + LOOK_MS;
-                self.pending.await_look(id, Look { at_ms, delays_adoption: false });
+                self.pending.await_look(id, Look::until(at_ms));
                 return Ok(());
             }
             let sighted = self.sighted(row);

@@ -201,6 +201,25 @@ fn a_flush_waits_for_a_snapshot_that_began_after_it() {
     assert!(matches!(answers.try_recv(), Ok(Answer::Flushed(_))));
 }
 
+/// The clock stands still throughout.
+#[test]
+fn a_flush_ends_the_rest_after_a_snapshot() {
+    let (mut fleet, older) = changing();
+    let offered = offers(&fleet).len();
+    append(&mut fleet);
+    fleet.give(0, Event::Content(older.held));
+    land(&mut fleet);
+    while fleet.answer_asks(0) {}
+    assert_eq!(offers(&fleet).len(), offered, "it rests");
+    let answers = fleet.ask_only(0, Query::Flush { below: rel(""), timeout_ms: 60_000 });
+    while fleet.answer_asks(0) {}
+    assert_eq!(offers(&fleet).len(), offered + 1);
+    let newer = take(&mut fleet);
+    fleet.give(0, Event::Content(newer.held));
+    land(&mut fleet);
+    assert!(matches!(answers.try_recv(), Ok(Answer::Flushed(_))));
+}
+
 #[test]
 fn a_growing_file_that_loses_a_conflict_gives_up_its_name() {
     let (mut fleet, taken) = changing();

@@ -1,4 +1,4 @@
-//! Write-ahead logs that were replicated as plain files before the upgrade.
+//! When databases are copied, and write-ahead logs that were replicated as plain files before the upgrade.
 
 use std::fs;
 
@@ -6,9 +6,49 @@ use pickbox_raft::core::log::Content;
 use pickbox_types::sqlite::example_database;
 use pickbox_types::sqlite::wal::example_wal;
 
-use super::fleet::Fleet;
+use super::fleet::{Fleet, rel};
+use super::needed_files::report;
+use super::writers::app;
 use crate::agreed::level::Level;
 use crate::contents::{ContentCommand, OfferRequest, Reading};
+use crate::engine::ports::{Answer, Query};
+
+/// How the first host has had its databases read so far.
+fn readings(fleet: &Fleet) -> Vec<Reading> {
+    let reading = |(at, told): &(usize, ContentCommand)| match told {
+        ContentCommand::Offer(offer) if *at == 0 => Some(offer.reading),
+        _ => None,
+    };
+    fleet.told.iter().filter_map(reading).collect()
+}
+
+/// Everything happens on the first host that needs no time.
+fn run_at_once(fleet: &mut Fleet) {
+    loop {
+        fleet.commit(0);
+        if !(fleet.answer_asks(0) | fleet.deliver(0)) {
+            return;
+        }
+    }
+}
+
+/// The clock stands still throughout.
+#[test]
+fn a_flush_ends_the_rest_after_a_version() {
+    let mut fleet = app("");
+    for version in 1..=3_u8 {
+        let pages = vec![version; 100 + usize::from(version)];
+        fs::write(fleet.hosts[0].path("db"), example_database(&pages)).unwrap();
+        // With a log, it is never at rest.
+        fleet.hosts[0].write("db-wal", "log");
+        report(&mut fleet, "db");
+        run_at_once(&mut fleet);
+        assert_eq!(readings(&fleet).len(), usize::from(version - 1).max(1), "it rests");
+        let answers = fleet.ask_only(0, Query::Flush { below: rel(""), timeout_ms: 60_000 });
+        run_at_once(&mut fleet);
+        assert!(matches!(answers.try_recv(), Ok(Answer::Flushed(_))), "version {version}");
+    }
+}
 
 /// Only the host that wrote a log saves its commits, unless that host is no member any more.
 #[test]
