@@ -142,8 +142,13 @@ impl Assembly {
         let limit = self.partial.written() + 2 * PIECE_BYTES_U64;
         while let Some(range) = self.hashable().filter(|range| range.start < limit) {
             let bytes = slice_of(buffer, range.end - range.start);
-            self.read_back(bytes, range.start)?;
+            let read = self.read_back(bytes, range.start);
             let sender = self.take_unhashed(range.end);
+            if read.is_err() && sender.is_none() && self.partial.is_patched() {
+                // A bad sector of a spare is repaired by writing to it.
+                return Ok(Some((range, None)));
+            }
+            read?;
             if !self.count(bytes) {
                 return Ok(Some((range, sender)));
             }

@@ -19,11 +19,14 @@ pub(super) struct ChunkReader {
     pub(super) chunker: Chunker,
     /// `None` if peers or a search are about to read the file too.
     pass: Option<ReadPass>,
+    /// The end of the last piece, which the chunker has left because its cut may depend on later bytes.
+    uncut: Vec<u8>,
 }
 
 impl ChunkReader {
     pub(super) fn new(file: ContentFile) -> Self {
-        Self { chunker: Chunker::new(file.size()), file, pass: Some(ReadPass::default()) }
+        let chunker = Chunker::new(file.size());
+        Self { file, chunker, pass: Some(ReadPass::default()), uncut: Vec::new() }
     }
 
     /// The reader leaves the bytes in the page cache.
@@ -37,12 +40,17 @@ impl ChunkReader {
         buffer: &mut [u8],
         successors: impl FnMut(&Chunk) -> Vec<Chunk>,
     ) -> Result<Option<ContentId>, ReadError> {
-        let piece = slice_of(buffer, self.chunker.rest());
+        let (start, piece) = (self.chunker.offset(), slice_of(buffer, self.chunker.rest()));
+        let (uncut, unread) = piece.split_at_mut(self.uncut.len());
+        uncut.copy_from_slice(&self.uncut);
+        let offset = start + u64::try_from(uncut.len()).unwrap_or_default();
         if let Some(pass) = &mut self.pass {
-            pass.over(self.file.file(), self.chunker.offset(), piece.len());
+            pass.over(self.file.file(), offset, unread.len());
         }
-        self.file.read(piece, self.chunker.offset())?;
+        self.file.read(unread, offset)?;
         self.chunker.take(piece, successors);
+        let taken = usize::try_from(self.chunker.offset() - start).unwrap_or_default();
+        self.uncut = piece.get(taken..).unwrap_or_default().to_vec();
         Ok(self.chunker.content())
     }
 }

@@ -8,6 +8,7 @@ use super::ContentWorker;
 use super::assembly::{Assembly, SpaceState};
 use super::jobs::{FinishSource, Finishing};
 use super::search::{ChunkLookup, ChunkSearch, Prefill};
+use super::spares::Spare;
 use crate::content_id::ContentId;
 use crate::contents::PIECE_BYTES_U64;
 use crate::contents::chunks::{Chunk, PAGE_CHUNKS_MAX};
@@ -99,16 +100,15 @@ impl ContentWorker {
         buffer: &mut [u8],
     ) -> Result<(), PullFailure> {
         let (size, chunks) = (assembly.partial.size(), &assembly.chunks);
-        let remnant = self.remnants.take_with(&self.parts.staging, size, chunks, buffer);
-        let begun = match remnant {
-            Some(name) => Some(
-                self.parts.staging.open_ours(&name).map(|file| (name, file)).map_err(failure)?,
-            ),
-            None => self.take_spare(pull, size, chunks, buffer),
-        };
-        if let Some((name, file)) = begun {
+        if let Some(name) = self.remnants.take_with(&self.parts.staging, size, chunks, buffer) {
+            let file = self.parts.staging.open_ours(&name).map_err(failure)?;
             assembly.partial.resume(&self.parts.staging, &name, file)?;
             assembly.search.prefill = Prefill::Remnant;
+        } else if let Some(Spare { name, file, content }) =
+            self.take_spare(pull, size, chunks, buffer)
+        {
+            assembly.partial.resume(&self.parts.staging, &name, file)?;
+            assembly.search.prefill = Prefill::Spare(content);
         }
         Ok(())
     }
@@ -255,7 +255,9 @@ impl ContentWorker {
             && let Some(places) = assembly.search.places.front()
             && let Some(&chunk) = assembly.chunks.get(assembly.search.next_chunk)
         {
-            if assembly.search.prefill == Prefill::Remnant || !places.is_empty() {
+            if matches!(assembly.search.prefill, Prefill::Remnant | Prefill::Spare(_))
+                || !places.is_empty()
+            {
                 read += u64::from(chunk.len);
             }
             match self.copy_chunk(assembly, &chunk, slice_of(buffer, chunk.len.into()))? {
@@ -279,17 +281,17 @@ impl ContentWorker {
         chunk: &Chunk,
         bytes: &mut [u8],
     ) -> Result<Option<bool>, PullFailure> {
+        let mut is_found = || {
+            assembly.partial.file().read_exact_at(bytes, chunk.offset).is_ok()
+                && chunk.matches(bytes)
+        };
+        // A listed chunk is not read here: it is checked when it is hashed, and requested then if it is damaged.
         let is_in_place = match assembly.search.prefill {
             Prefill::Nothing => false,
-            Prefill::Remnant => {
-                assembly.partial.file().read_exact_at(bytes, chunk.offset).is_ok()
-                    && chunk.matches(bytes)
-            }
-            Prefill::Clone(basis) => assembly
-                .search
-                .places
-                .front()
-                .is_some_and(|places| places.contains(&(basis, chunk.offset))),
+            Prefill::Remnant => is_found(),
+            // The index may lack the list, and has only one offset of a chunk that repeats.
+            Prefill::Spare(basis) => assembly.search.is_listed_in(basis, chunk) || is_found(),
+            Prefill::Clone(basis) => assembly.search.is_listed_in(basis, chunk),
         };
         if is_in_place {
             assembly.note(chunk.range(), None);

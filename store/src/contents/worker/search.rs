@@ -42,8 +42,10 @@ pub(super) struct ChunkSearch {
 pub(super) enum Prefill {
     #[default]
     Nothing,
-    /// The bytes of an earlier attempt, or of a spare.
+    /// The bytes of an earlier attempt.
     Remnant,
+    /// The bytes of this content, which the history has given up.
+    Spare(ContentId),
     /// The blocks of this content.
     Clone(ContentId),
 }
@@ -102,6 +104,11 @@ impl ChunkSearch {
             return ChunkLookup::Paused;
         }
         ChunkLookup::Missing
+    }
+
+    /// Whether the index lists the next chunk at its own offset in this content.
+    pub(super) fn is_listed_in(&self, basis: ContentId, chunk: &Chunk) -> bool {
+        self.places.front().is_some_and(|places| places.contains(&(basis, chunk.offset)))
     }
 
     fn donor(&self, content: ContentId) -> Option<&ContentFile> {

@@ -26,15 +26,25 @@ pub(super) struct Spares {
     paths: HashMap<ContentId, RelPath>,
 }
 
+/// A spare that is ready to be patched.
+#[derive(Debug)]
+pub(super) struct Spare {
+    /// Its name in staging.
+    pub(super) name: Name,
+    pub(super) file: File,
+    /// The version that it was.
+    pub(super) content: ContentId,
+}
+
 impl ContentWorker {
-    /// Moves the spare of a pull from the history to staging, and returns its name there and the open file.
+    /// Moves the spare of a pull from the history to staging.
     pub(super) fn take_spare(
         &mut self,
         pull: PullKey,
         size: u64,
         chunks: &[Chunk],
         buffer: &mut [u8],
-    ) -> Option<(Name, File)> {
+    ) -> Option<Spare> {
         let candidates =
             (size >= PATCHED_BYTES_MIN).then(|| self.parts.history.spare_candidates())?;
         self.spares.paths.retain(|known, _| candidates.iter().any(|(it, _)| it == known));
@@ -77,7 +87,7 @@ impl ContentWorker {
             };
             if has_left && let Some(file) = open() {
                 log::debug!("event=spare_taken content={content}");
-                return Some((name, file));
+                return Some(Spare { name, file, content });
             }
             drop(staging.unlink(&name));
         }

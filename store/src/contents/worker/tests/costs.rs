@@ -3,15 +3,98 @@
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt, MetadataExt};
 
+use pickbox_types::sqlite::{HEADER_BYTES, example_database};
+
 use super::rig::{Cluster, MIB, name};
+use crate::content_id::ContentId;
 use crate::contents::chunks::tests::noise;
 use crate::contents::costs::{HASHED, SYNCS};
+use crate::contents::worker::TurnResult;
+use crate::interim::InterimVersion;
+use crate::name::RelPath;
 
 /// The bytes that this thread has read from files, and written to them.
 fn copied() -> [usize; 2] {
     let text = fs::read_to_string("/proc/thread-self/io").unwrap();
     ["rchar: ", "wchar: "]
         .map(|key| text.lines().find_map(|line| line.strip_prefix(key)).unwrap().parse().unwrap())
+}
+
+/// Runs three nodes until they are idle. Returns the bytes that each has read.
+pub(super) fn read_by_each(cluster: &mut Cluster) -> [usize; 3] {
+    let (mut read, mut idle_turns) = ([0; 3], 0);
+    while idle_turns < 6 {
+        for (node, read) in cluster.nodes.values_mut().zip(&mut read) {
+            let [before, _] = copied();
+            idle_turns = if node.worker.turn() == TurnResult::Worked { 0 } else { idle_turns + 1 };
+            *read += copied()[0] - before;
+        }
+    }
+    cluster.settle();
+    read
+}
+
+/// A database in WAL mode, of which no two chunks are equal.
+pub(super) fn database(bytes: usize) -> Vec<u8> {
+    let header = example_database(&vec![0; bytes / 512]);
+    [&header[..HEADER_BYTES], &noise(1, bytes - HEADER_BYTES)].concat()
+}
+
+/// Three nodes have the second version of a database, and node 2 has the first as a spare. Returns the third.
+fn with_spare() -> (Cluster, Vec<u8>) {
+    let (mut cluster, mut data) = (Cluster::new(3), database(16 * MIB));
+    cluster.share(1, "db", &data);
+    let first = ContentId::of(&data);
+    data[200] ^= 1;
+    data[5 * MIB] ^= 1;
+    cluster.write(1, "db", &data);
+    cluster.move_to_history(2, "db");
+    cluster.share(1, "db", &data);
+    cluster.nodes[&2].worker.parts.history.settle(|_| Ok::<_, ()>(false)).unwrap();
+    let (path, current) = (RelPath::new("db").unwrap(), ContentId::of(&data));
+    cluster.known().interim.insert(first, InterimVersion { path, current });
+    for id in 1..=3 {
+        cluster.known().contents.insert(cluster.path(id, "folder").join("db"), current);
+    }
+    data[201] ^= 1;
+    data[11 * MIB] ^= 1;
+    (cluster, data)
+}
+
+#[test]
+fn a_large_file_is_read_once_for_its_list() {
+    let (mut cluster, data) = with_spare();
+    cluster.write_and_offer(1, "db", &data);
+    let [origin, ..] = read_by_each(&mut cluster);
+    cluster.assert_staged(2, &data);
+    assert!(origin < data.len() + MIB, "{origin} bytes read");
+}
+
+#[test]
+fn a_spare_is_read_once() {
+    let (mut cluster, data) = with_spare();
+    cluster.write_and_offer(1, "db", &data);
+    let [_, receiver, other] = read_by_each(&mut cluster);
+    cluster.assert_staged(2, &data);
+    assert!(receiver < data.len() + 2 * MIB, "{receiver} bytes read; {other} without a spare");
+}
+
+/// The list of a spare says which chunks it has, and may be wrong.
+#[test]
+fn a_corrupt_spare_costs_only_its_corrupt_chunks() {
+    let (mut cluster, data) = with_spare();
+    let spare = cluster.known().interim.keys().next().unwrap().to_string();
+    let group = fs::read_dir(cluster.path(2, "history").join(&spare[..2])).unwrap();
+    let object = File::options().write(true).open(group.last().unwrap().unwrap().path()).unwrap();
+    for at in [3 << 20, 9 << 20] {
+        object.write_all_at(b"corrupt", at).unwrap();
+    }
+    drop(object);
+    let before = cluster.net().bytes;
+    cluster.write_and_offer(1, "db", &data);
+    cluster.settle();
+    cluster.assert_staged(2, &data);
+    assert!(cluster.net().bytes - before < 2 * MIB);
 }
 
 #[test]

@@ -95,10 +95,18 @@ impl Wire for Channels {
     }
 }
 
+/// What the catalogs of all nodes say without a look at the disk.
+#[derive(Default)]
+pub(super) struct Known {
+    /// The contents that the rows of files name. Other files are hashed for each question.
+    pub(super) contents: BTreeMap<PathBuf, ContentId>,
+    pub(super) interim: BTreeMap<ContentId, InterimVersion>,
+}
+
 /// The files of a folder, as the index of an engine would have them.
 struct FolderCatalog {
     folder: PathBuf,
-    rotten: Arc<Mutex<BTreeMap<PathBuf, ContentId>>>,
+    known: Arc<Mutex<Known>>,
 }
 
 impl Catalog for FolderCatalog {
@@ -114,8 +122,8 @@ impl Catalog for FolderCatalog {
         Ok(!self.holders(content)?.is_empty())
     }
 
-    fn interim(&self, _: ContentId) -> Result<Option<InterimVersion>, IndexError> {
-        Ok(None)
+    fn interim(&self, content: ContentId) -> Result<Option<InterimVersion>, IndexError> {
+        Ok(self.known.lock().unwrap().interim.get(&content).cloned())
     }
 
     fn next_files(&self, rows: &mut Range<u64>) -> Result<Vec<LocalFile>, IndexError> {
@@ -124,7 +132,7 @@ impl Catalog for FolderCatalog {
             rows.flat_map(|_| folder.root().list().unwrap()).map(|entry| entry.unwrap().name);
         let file = |name: Name| {
             let path = self.folder.join(name.to_string());
-            let known = self.rotten.lock().unwrap().get(&path).copied();
+            let known = self.known.lock().unwrap().contents.get(&path).copied();
             let content = known.unwrap_or_else(|| ContentId::of(&fs::read(path).unwrap()));
             let stat = folder.root().stat(&name).unwrap();
             LocalFile { row: LocalId::default(), path: RelPath::root().join(&name), stat, content }
@@ -152,8 +160,7 @@ pub(super) struct Cluster {
     dir: TempDir,
     pub(super) nodes: BTreeMap<u64, Node>,
     net: Arc<Mutex<Net>>,
-    /// The contents that the rows of rotten files name.
-    rotten: Arc<Mutex<BTreeMap<PathBuf, ContentId>>>,
+    known: Arc<Mutex<Known>>,
     /// How offered files are read.
     pub(super) reading: Reading,
     tickets: u64,
@@ -188,7 +195,7 @@ impl Cluster {
             dir: tempfile::tempdir().unwrap(),
             nodes: BTreeMap::new(),
             net: Arc::default(),
-            rotten: Arc::default(),
+            known: Arc::default(),
             reading: Reading::InPlace,
             tickets: 100,
             runs: 0,
@@ -227,7 +234,7 @@ impl Cluster {
             staging,
             recovered,
             history: Arc::new(HistoryStore::open(history).unwrap().unlimited()),
-            catalog: Box::new(FolderCatalog { folder: place, rotten: Arc::clone(&self.rotten) }),
+            catalog: Box::new(FolderCatalog { folder: place, known: Arc::clone(&self.known) }),
             chunks: ChunkIndex::new(self.open(id, "state").dir(&RelPath::root()).unwrap()),
             rate_limit: Box::new(|| None),
             scrub_interval: None,
@@ -278,6 +285,10 @@ impl Cluster {
 
     pub(super) fn net(&self) -> MutexGuard<'_, Net> {
         self.net.lock().unwrap()
+    }
+
+    pub(super) fn known(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().unwrap()
     }
 
     /// Moves the clocks of all workers on.
@@ -360,7 +371,7 @@ impl Cluster {
     pub(super) fn rot(&self, id: u64, file: &str, at: usize) {
         let path = self.path(id, "folder").join(file);
         let mut bytes = fs::read(&path).unwrap();
-        self.rotten.lock().unwrap().insert(path, ContentId::of(&bytes));
+        self.known().contents.insert(path, ContentId::of(&bytes));
         bytes[at] ^= 1;
         self.write(id, file, &bytes);
     }
