@@ -7,6 +7,7 @@ use rustix::io::Errno;
 use super::PIECE_BYTES;
 use crate::folder::{Dir, File, Folder, FolderError, Stat};
 use crate::name::{Name, RelPath};
+use crate::sqlite::view::DatabaseView;
 
 /// An open file of the user, with the `stat` that the engine expects.
 #[derive(Clone, Debug)]
@@ -15,6 +16,8 @@ pub(crate) struct LiveFile {
     expect: Stat,
     /// For a snapshot: the file that it was copied from, with the `stat` that the copy stands for.
     original: Option<Box<Self>>,
+    /// For a database that is read in place: its version, which may have other bytes and another size than the file.
+    view: Option<Arc<DatabaseView>>,
 }
 
 /// Why a file cannot be read.
@@ -51,7 +54,7 @@ impl LiveFile {
 
     fn as_it_is(file: File) -> Result<Self, ReadError> {
         let expect = file.stat().map_err(|errno| ReadError::Unreadable(errno.to_string()))?;
-        Ok(Self { file: Arc::new(file), expect, original: None })
+        Ok(Self { file: Arc::new(file), expect, original: None, view: None })
     }
 
     /// Reads from `copy` from now on. Changes of this file no longer matter.
@@ -67,20 +70,29 @@ impl LiveFile {
         original: File,
         expect: Stat,
     ) -> Result<Self, ReadError> {
-        let original = Self { file: Arc::new(original), expect, original: None };
+        let original = Self { file: Arc::new(original), expect, original: None, view: None };
         Ok(Self { original: Some(Box::new(original)), ..Self::as_it_is(copy)? })
+    }
+
+    /// Reads a version of the database `file` through `view`.
+    pub(crate) fn viewing(view: DatabaseView, file: File) -> Result<Self, ReadError> {
+        let expect = Stat { size: view.size()?, ..view.look()? };
+        Ok(Self { file: Arc::new(file), expect, original: None, view: Some(Arc::new(view)) })
     }
 
     /// As [`Self::open`], in an open directory.
     pub(crate) fn open_in(dir: &Dir, name: &Name, expect: Stat) -> Result<Self, ReadError> {
         let file = dir.open_read(name).map_err(read_error)?;
-        let live = Self { file: Arc::new(file), expect, original: None };
+        let live = Self { file: Arc::new(file), expect, original: None, view: None };
         live.look()?;
         Ok(live)
     }
 
     /// The current `stat`, if it still matches. A snapshot gives that of its original when the copy began.
     pub(crate) fn look(&self) -> Result<Stat, ReadError> {
+        if let Some(view) = &self.view {
+            return view.look();
+        }
         match self.file.stat() {
             Ok(stat) if stat.same_content_hint(&self.expect) => {
                 Ok(self.original.as_ref().map_or(stat, |original| original.expect))
@@ -97,7 +109,15 @@ impl LiveFile {
 
     /// Fills the buffer from `offset` on.
     pub(crate) fn read(&self, buffer: &mut [u8], offset: u64) -> Result<(), ReadError> {
-        read_exact(&self.file, buffer, offset)
+        match &self.view {
+            Some(view) => view.read(buffer, offset),
+            None => read_exact(&self.file, buffer, offset),
+        }
+    }
+
+    /// Whether [`Self::read`] may give other bytes than [`Self::file`] has.
+    pub(crate) fn is_view(&self) -> bool {
+        self.view.is_some()
     }
 
     /// Waits until the user's file is on disk. A snapshot has no name, so syncing it would keep nothing.

@@ -190,6 +190,9 @@ pub enum Reading {
 /// How much the copy of an SQLite database may disturb its programs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CopyEffort {
+    /// Not at all, and only the pages of its write-ahead log are copied. The others are read in place, so a write to the
+    /// file of the database ends the offer.
+    LogOnly,
     /// Not at all. The copy fails if they change too much meanwhile.
     Unnoticed,
     /// Checkpoints are put off. With a rollback journal the next transaction waits, if that is possible without a lock.

@@ -8,7 +8,11 @@
 //! | in WAL mode, with a log | the log was neither deleted nor reset. Checkpoints may have torn pages of the copy, but all of those are in the log, whose committed pages are written over them |
 //! | in WAL mode, without one | its times are the same, and were old enough to show a write |
 //!
+//! With [`CopyEffort::LogOnly`] the pages of the file are left where they are, and the result is a [`DatabaseView`].
+//!
 //! A copy can also [mark a moment](DatabaseCopy::mark_moment_in) at which its last commit was the latest one.
+
+use std::collections::BTreeSet;
 
 use pickbox_types::sqlite::wal::{CommittedPages, WAL_HEADER_BYTES, WalHeader, WalScan};
 use pickbox_types::sqlite::{DatabaseHeader, SHARED_LOCK, SideFile, WAL_READ_LOCKS};
@@ -16,8 +20,9 @@ use pickbox_types::sqlite::{DatabaseHeader, SHARED_LOCK, SideFile, WAL_READ_LOCK
 use super::files::{OpenDatabase, may_hide_writes};
 use super::journal_gate::JournalGate;
 use super::marker::Marker;
+use super::view::DatabaseView;
 use crate::contents::CopyEffort;
-use crate::contents::live_file::{ReadError, read_exact, slice_of};
+use crate::contents::live_file::{LiveFile, ReadError, read_exact, slice_of};
 use crate::folder::{Dir, File, Stat};
 use crate::name::Name;
 
@@ -63,6 +68,8 @@ struct Beginning {
     stat: Stat,
     header: DatabaseHeader,
     wal: Option<(File, WalHeader)>,
+    /// Whether the pages of the file are left where they are.
+    is_in_place: bool,
 }
 
 /// What a copy does next.
@@ -95,6 +102,8 @@ pub(crate) struct DatabaseCopy {
     restarts_left: u64,
     beginning: Option<Beginning>,
     phase: CopyPhase,
+    /// The offsets of the pages that came from the log, if no others are copied.
+    folded: BTreeSet<u64>,
 }
 
 impl DatabaseCopy {
@@ -105,7 +114,7 @@ impl DatabaseCopy {
         effort: CopyEffort,
         (staging, spare): (&Dir, Name),
     ) -> Self {
-        let needs_gate = effort != CopyEffort::Unnoticed && !database.header.uses_wal;
+        let needs_gate = effort == CopyEffort::Delaying && !database.header.uses_wal;
         let gate =
             needs_gate.then(|| JournalGate::new(staging, spare, &dir, &database.name)).flatten();
         let size = database.file.stat().ok().filter(|_| needs_gate).map(|stat| stat.size);
@@ -124,6 +133,7 @@ impl DatabaseCopy {
             restarts_left,
             beginning: None,
             phase,
+            folded: BTreeSet::new(),
         }
     }
 
@@ -137,9 +147,9 @@ impl DatabaseCopy {
         self.marker.as_ref().map_or(Ok(()), Marker::mark).map_err(CopyFailure::Target)
     }
 
-    /// Does a bounded part of the work; `buffer` must hold a frame of the largest page size. At the end, returns the
-    /// metadata that the database had when the copy began.
-    pub(crate) fn step(&mut self, buffer: &mut [u8]) -> Result<Option<Stat>, CopyFailure> {
+    /// Does a bounded part of the work; `buffer` must hold a frame of the largest page size. Returns whether the
+    /// copy is complete.
+    pub(crate) fn step(&mut self, buffer: &mut [u8]) -> Result<bool, CopyFailure> {
         match self.advance(buffer) {
             // No gate holds the writer up. A lock would make it fail, so the copy has to fit between two commits.
             Err(CopyFailure::Source(ReadError::Changed))
@@ -147,16 +157,16 @@ impl DatabaseCopy {
             {
                 self.restarts_left -= 1;
                 self.phase = CopyPhase::Pages { copied: 0 };
-                Ok(None)
+                Ok(false)
             }
             result => result,
         }
     }
 
-    fn advance(&mut self, buffer: &mut [u8]) -> Result<Option<Stat>, CopyFailure> {
+    fn advance(&mut self, buffer: &mut [u8]) -> Result<bool, CopyFailure> {
         let beginning = self.beginning.take().map_or_else(|| self.begin(), |it| Ok(Some(it)))?;
-        let Some(beginning) = beginning else { return Ok(None) };
-        let may_delay_writers = self.effort != CopyEffort::Unnoticed && !beginning.header.uses_wal;
+        let Some(beginning) = beginning else { return Ok(false) };
+        let may_delay_writers = self.effort == CopyEffort::Delaying && !beginning.header.uses_wal;
         let pieces = if may_delay_writers { URGENT_PIECES } else { 1 };
         for _ in 0..pieces {
             self.phase = match std::mem::replace(&mut self.phase, CopyPhase::Done) {
@@ -166,33 +176,43 @@ impl DatabaseCopy {
                 CopyPhase::Done => CopyPhase::Done,
             };
             if matches!(self.phase, CopyPhase::Done) {
-                return Ok(Some(beginning.stat));
+                break;
             }
         }
         self.beginning = Some(beginning);
-        Ok(None)
+        Ok(matches!(self.phase, CopyPhase::Done))
     }
 
-    /// The database, opened anew so that it has no locks, and the copy.
+    /// The version, which stands for the database. That is opened anew, so that it has no locks.
     ///
     /// The database is synced first, since its program may not do that. Otherwise a power cut could set it back behind
     /// the copy, and that state would be replicated as its next version.
-    pub(crate) fn into_files(self) -> Result<(File, File), CopyFailure> {
+    pub(crate) fn into_version(self) -> Result<LiveFile, CopyFailure> {
+        let Beginning { stat, header, is_in_place, .. } = self.beginning.ok_or(CHANGED)?;
         let original = self.dir.open_read(&self.database.name).map_err(|_| CHANGED)?;
         let wal = self.database.side_file(&self.dir, SideFile::Wal).map_err(unreadable)?;
         let uses_journal = !self.database.header.uses_wal;
-        drop((self.gate, self.locked_index, self.database));
+        drop((self.gate, self.locked_index));
+        // Otherwise it is closed here, which ends its locks before the syncs.
+        let database = is_in_place.then_some(self.database);
         wal.iter().chain([&original]).try_for_each(File::sync_data).map_err(unreadable)?;
         if uses_journal {
             // The deletion of the journal is the commit.
             self.dir.sync().map_err(unreadable)?;
         }
-        Ok((original, self.target))
+        let (dir, copy, copied) = (self.dir, self.target, self.folded);
+        Ok(match database {
+            Some(database) => {
+                let view = DatabaseView { dir, database, header, stat, copy, copied };
+                LiveFile::viewing(view, original)?
+            }
+            None => LiveFile::standing_for(copy, original, stat)?,
+        })
     }
 
     /// Looks for a moment at which the copy can begin.
     fn begin(&mut self) -> Result<Option<Beginning>, CopyFailure> {
-        if self.effort == CopyEffort::Unnoticed || self.database.needs_rollback(&self.dir) {
+        if self.effort != CopyEffort::Delaying || self.database.needs_rollback(&self.dir) {
             return self.look()?.map(Some).ok_or(CHANGED);
         }
         for _ in 0..TRIES_PER_STEP {
@@ -239,10 +259,10 @@ impl DatabaseCopy {
         let (wal, wal_header) = self.open_wal()?;
         // After the log: the pages that a checkpoint has added from an earlier log are only in the file.
         let stat = self.database.file.stat().map_err(unreadable)?;
+        let is_racy = may_hide_writes(&self.dir, &stat);
         let header = self.database.file.database_header().ok_or(CHANGED)?;
         let wal = wal.zip(wal_header.filter(|wal| wal.page_bytes == header.page_bytes));
-        let is_unsure =
-            header.uses_wal && self.locked_index.is_none() && may_hide_writes(&self.dir, &stat);
+        let is_unsure = header.uses_wal && self.locked_index.is_none() && is_racy;
         let can_begin = wal.is_some()
             || header.is_complete(stat.size)
                 && !is_unsure
@@ -254,22 +274,22 @@ impl DatabaseCopy {
                 return Ok(None);
             }
         }
-        Ok(can_begin.then_some(Beginning { stat, header, wal }))
+        // Beside a log, only the times of the file show a checkpoint.
+        let is_in_place =
+            self.effort == CopyEffort::LogOnly && (wal.is_none() && !header.uses_wal || !is_racy);
+        Ok(can_begin.then_some(Beginning { stat, header, wal, is_in_place }))
     }
 
     /// Fails if the pages that were copied so far are useless.
     fn check_pages(&self, beginning: &Beginning) -> Result<(), CopyFailure> {
-        let file = &self.database.file;
         let counts = match &beginning.wal {
             Some((wal, header)) => {
                 wal_header(wal)? == Some(*header) && wal.stat().map_err(unreadable)?.nlink > 0
             }
-            // In this order: a transaction that ends in between has changed the header.
-            None => {
-                (beginning.header.uses_wal || !self.database.is_half_written(&self.dir))
-                    && file.database_header() == Some(beginning.header)
-                    && file.stat().map_err(unreadable)?.same_content_hint(&beginning.stat)
-            }
+            None => self
+                .database
+                .is_unchanged(&self.dir, beginning.header, &beginning.stat)
+                .map_err(unreadable)?,
         };
         if counts { Ok(()) } else { Err(CHANGED) }
     }
@@ -281,7 +301,7 @@ impl DatabaseCopy {
         buffer: &mut [u8],
     ) -> Result<CopyPhase, CopyFailure> {
         let size = beginning.stat.size;
-        let piece = slice_of(buffer, size - copied);
+        let piece = slice_of(buffer, if beginning.is_in_place { 0 } else { size - copied });
         let read = self.database.file.read_at(piece, copied).map_err(unreadable)?;
         self.check_pages(beginning)?;
         let bytes = piece.get(..read).unwrap_or_default();
@@ -360,7 +380,7 @@ impl DatabaseCopy {
     }
 
     fn fold(
-        &self,
+        &mut self,
         beginning: &Beginning,
         mut committed: CommittedPages,
         buffer: &mut [u8],
@@ -371,6 +391,9 @@ impl DatabaseCopy {
             let Some((to, from)) = committed.pages.pop_first() else { break };
             read_exact(wal, page, from)?;
             self.target.write_all_at(page, to).map_err(CopyFailure::Target)?;
+            if beginning.is_in_place {
+                self.folded.insert(to);
+            }
         }
         if wal_header(wal)? != Some(*header) {
             return Err(CHANGED);
@@ -394,15 +417,18 @@ fn wal_header(wal: &File) -> Result<Option<WalHeader>, CopyFailure> {
 #[cfg(test)]
 mod tests {
     use std::fs;
+    use std::path::Path;
+    use std::time::{Duration, SystemTime};
 
     use pickbox_types::sqlite::example_database;
     use pickbox_types::sqlite::wal::example_wal;
+    use proptest::prelude::*;
 
     use super::*;
     use crate::folder::Folder;
 
     /// Copies a database of four pages with this log, two pages a step. `meanwhile` runs after the first step.
-    fn copied(wal: &[u8], meanwhile: impl FnOnce(&std::path::Path)) -> Option<Vec<u8>> {
+    fn copied(wal: &[u8], meanwhile: impl FnOnce(&Path)) -> Option<Vec<u8>> {
         let temporary = tempfile::tempdir().unwrap();
         fs::write(temporary.path().join("db"), example_database(&[1, 2, 3, 4])).unwrap();
         fs::write(temporary.path().join("db-wal"), wal).unwrap();
@@ -413,9 +439,9 @@ mod tests {
         let mut copy =
             DatabaseCopy::new(source, target, CopyEffort::Unnoticed, (dir, name("spare")));
         let buffer = &mut [0; 1_024];
-        assert_eq!(copy.step(buffer).unwrap(), None);
+        assert!(!copy.step(buffer).unwrap());
         meanwhile(temporary.path());
-        while copy.step(buffer).ok()?.is_none() {}
+        while !copy.step(buffer).ok()? {}
         fs::read(temporary.path().join("copy")).ok()
     }
 
@@ -464,7 +490,7 @@ mod tests {
         let mut copy =
             DatabaseCopy::new(source, target, CopyEffort::Delaying, (dir, name("spare")));
         let (writer, mut commits) = (dir.open_read(&name("db")).unwrap(), 1..=20);
-        while copy.step(&mut [0; 1_024]).unwrap().is_none() {
+        while !copy.step(&mut [0; 1_024]).unwrap() {
             assert!(!writer.is_locked(SHARED_LOCK));
             last = commits.next().map_or(last, commit);
         }
@@ -486,15 +512,79 @@ mod tests {
             DatabaseCopy::new(source, target, CopyEffort::Unnoticed, (dir, name("spare")));
         copy.mark_moment_in(Marker::create(dir.reopen().unwrap().into(), name("marker")).unwrap());
         while !matches!(&copy.phase, CopyPhase::Scan { scan, end } if scan.offset() == *end) {
-            assert_eq!(copy.step(&mut [0; 1_024]).unwrap(), None);
+            assert!(!copy.step(&mut [0; 1_024]).unwrap());
         }
         log(&[(2, 7, 4), (4, 8, 4), (2, 9, 4)]).unwrap();
-        while copy.step(&mut [0; 1_024]).unwrap().is_none() {}
+        while !copy.step(&mut [0; 1_024]).unwrap() {}
         let copied = fs::read(temporary.path().join("copy")).unwrap();
         assert_eq!(copied, example_database(&[1, 9, 3, 8]));
         assert!(dir.stat(&name("marker")).unwrap().size > 0);
-        copy.into_files().unwrap();
+        copy.into_version().unwrap();
         assert!(!temporary.path().join("marker").exists());
+    }
+
+    /// Writes a database with this modification time.
+    fn write_database(dir: &Path, bytes: &[u8], time: SystemTime) {
+        fs::write(dir.join("db"), bytes).unwrap();
+        fs::File::open(dir.join("db")).unwrap().set_modified(time).unwrap();
+    }
+
+    /// Takes a version of the database in a directory, in place if that is possible.
+    fn version_in(dir: &Path) -> Option<LiveFile> {
+        let folder = Folder::open(dir).unwrap();
+        let (dir, name) = (folder.root(), |text: &str| Name::new(text).unwrap());
+        let source = (dir.reopen().unwrap(), OpenDatabase::open(dir, &name("db")).unwrap());
+        let target = dir.create_new(&name("copy")).unwrap();
+        let mut copy = DatabaseCopy::new(source, target, CopyEffort::LogOnly, (dir, name("spare")));
+        while !copy.step(&mut [0; 1_024]).ok()? {}
+        copy.into_version().ok()
+    }
+
+    proptest! {
+        #[test]
+        fn a_view_has_the_bytes_of_a_copy(
+            frames in prop::collection::vec((2..9_u32, any::<u8>(), 0..9_u32), 0..8),
+            piece_bytes in 1..3_000_usize,
+        ) {
+            let (temporary, wal) = (tempfile::tempdir().unwrap(), example_wal(1, &frames));
+            write_database(temporary.path(), &example_database(&[1, 2, 3, 4]), SystemTime::UNIX_EPOCH);
+            fs::write(temporary.path().join("db-wal"), &wal).unwrap();
+            let viewed = version_in(temporary.path()).map(|version| {
+                assert!(version.is_view());
+                let mut bytes = vec![0xff; version.size().try_into().unwrap()];
+                for (number, piece) in bytes.chunks_mut(piece_bytes).enumerate() {
+                    version.read(piece, (number * piece_bytes).try_into().unwrap()).unwrap();
+                }
+                bytes
+            });
+            prop_assert_eq!(viewed, copied(&wal, |_| ()));
+        }
+    }
+
+    #[test]
+    fn a_view_ends_with_a_commit_that_leaves_the_times_as_they_were() {
+        let (temporary, time) = (tempfile::tempdir().unwrap(), SystemTime::UNIX_EPOCH);
+        let mut bytes = example_database(&[1, 2, 3, 4]);
+        (bytes[18], bytes[19]) = (1, 1);
+        write_database(temporary.path(), &bytes, time);
+        let version = version_in(temporary.path()).unwrap();
+        assert_eq!(version.read(&mut [0; 512], 512), Ok(()));
+        bytes[27] += 1;
+        write_database(temporary.path(), &bytes, time);
+        assert_eq!(version.read(&mut [0; 512], 512), Err(ReadError::Changed));
+    }
+
+    #[test]
+    fn a_file_whose_times_could_hide_a_checkpoint_is_copied_whole() {
+        let temporary = tempfile::tempdir().unwrap();
+        // A whole second, as on a coarse file system, is too young for two seconds.
+        let now = Folder::open(temporary.path()).unwrap().root().wall();
+        let time = SystemTime::UNIX_EPOCH + Duration::from_secs(now.as_secs() + 2);
+        write_database(temporary.path(), &example_database(&[1, 2, 3, 4]), time);
+        fs::write(temporary.path().join("db-wal"), example_wal(1, &[(2, 7, 4)])).unwrap();
+        assert!(!version_in(temporary.path()).unwrap().is_view());
+        let copy = fs::read(temporary.path().join("copy")).unwrap();
+        assert_eq!(copy, example_database(&[1, 7, 3, 4]));
     }
 
     #[test]

@@ -5,6 +5,7 @@ use pickbox_types::sqlite::{
     DatabaseHeader, MAGIC_BYTES, RESERVED_LOCK, SHARED_LOCK, SideFile, WAL_USE_LOCK,
     WAL_WRITE_LOCK, has_database_size,
 };
+use rustix::io::Errno;
 
 use crate::folder::{Dir, File, Folder, FolderError, Kind, Properties, Stat, processes};
 use crate::lease::Lease;
@@ -144,6 +145,19 @@ impl OpenDatabase {
     /// died while doing so. Unlike [`Self::state`], this is quick enough to find a moment between two commits.
     pub(crate) fn is_half_written(&self, dir: &Dir) -> bool {
         self.is_being_overwritten() || self.needs_rollback(dir)
+    }
+
+    /// Whether the file still has this header and these times, and no transaction is half written.
+    pub(super) fn is_unchanged(
+        &self,
+        dir: &Dir,
+        header: DatabaseHeader,
+        stat: &Stat,
+    ) -> Result<bool, Errno> {
+        // In this order: a transaction that ends in between has changed the header.
+        Ok((header.uses_wal || !self.is_half_written(dir))
+            && self.file.database_header() == Some(header)
+            && self.file.stat()?.same_content_hint(stat))
     }
 
     /// Whether it has a journal that belongs to no running transaction.

@@ -176,7 +176,8 @@ impl ContentWorker {
                 Ok(partial) => partial,
                 Err(reason) => return Some(Done::PullFailed { pull: key, reason }),
             };
-        let cloned = partial.clone_from(source.file());
+        let is_view = matches!(&source, ContentFile::Live(live) if live.is_view());
+        let cloned = !is_view && partial.clone_from(source.file());
         if !cloned
             && let Some((name, file)) = self.take_former_copy(key)
             && let Err(reason) = partial.resume(&self.parts.staging, &name, file)

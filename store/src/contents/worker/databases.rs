@@ -1,4 +1,5 @@
 //! Snapshots of SQLite databases. Like other [snapshots](super::snapshots), they are files in staging without a name.
+//! That of a database which is read in place has only the pages of its log.
 
 use pickbox_types::moment_scope::MomentScope;
 
@@ -6,11 +7,10 @@ use super::ContentWorker;
 use super::content_file::offer_over;
 use super::jobs::ReadJob;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
-use crate::contents::live_file::{LiveFile, ReadError};
+use crate::contents::live_file::ReadError;
 use crate::contents::machine::{Done, PullKey};
 use crate::contents::staging::Reservation;
 use crate::contents::{ContentEvent, CopyEffort, Ticket};
-use crate::folder::Stat;
 use crate::name::{Name, RelPath};
 use crate::sqlite::copy::{CopyFailure, DatabaseCopy};
 use crate::sqlite::files::OpenDatabase;
@@ -59,11 +59,11 @@ impl ContentWorker {
     pub(super) fn step_database_copy(&mut self, ticket: Ticket) -> Option<Done> {
         let mut copy = self.database_copies.remove(&ticket)?;
         let result = match self.with_buffer(|_, buffer| copy.step(buffer)) {
-            Ok(None) => {
+            Ok(false) => {
                 self.database_copies.insert(ticket, copy);
                 return None;
             }
-            Ok(Some(stat)) => self.finish_database_copy(ticket, copy, stat),
+            Ok(true) => self.finish_database_copy(ticket, copy),
             Err(failure) => Err(failure),
         };
         result.unwrap_or_else(|failure| {
@@ -82,16 +82,15 @@ impl ContentWorker {
         &mut self,
         ticket: Ticket,
         copy: DatabaseCopy,
-        stat: Stat,
     ) -> Result<Option<Done>, CopyFailure> {
-        let (original, copy) = copy.into_files()?;
-        let live = LiveFile::standing_for(copy, original, stat)?;
+        let live = copy.into_version()?;
         if live.size() > INLINE_BYTES_MAX {
             self.database_offers.insert(ticket);
             return Ok(Some(self.serve_offer(ticket, live)));
         }
         let mut bytes = vec![0; usize::try_from(live.size()).unwrap_or_default()];
         live.read(&mut bytes, 0)?;
+        let stat = live.look()?;
         // The log has it only until it is compacted.
         self.database_is_held(live, ContentId::of(&bytes), false);
         self.notify(ContentEvent::SmallSnapshot { ticket, stat, bytes });

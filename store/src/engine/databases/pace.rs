@@ -17,6 +17,18 @@ const UNNOTICED_FAILURES_MAX: u64 = 2;
 const STUCK_FAILURES: u64 = 10;
 /// How long attempts fail before that raises an alarm: the age that copies should not exceed.
 const OVERDUE_MS: u64 = 30_000;
+/// A smaller database is always copied whole: that costs less than an interrupted transfer.
+const IN_PLACE_BYTES_MIN: u64 = 4 << 20;
+/// Whole copies in a row during whose transfer the file must be still, once it was written during a transfer. An
+/// interrupted transfer costs the receivers their spares, so it has to be rare at any rate of commits.
+const STILL_COPIES_MIN: u8 = 8;
+
+/// Whether the file of a database was written between the start of a copy and its arrival on a majority.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FileActivity {
+    Still,
+    Written,
+}
 
 /// The next step for a database that has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +42,10 @@ pub(super) enum CopyPlan {
 pub(super) struct CopyPace {
     /// When the attempt began whose result is not known.
     began_ms: Option<u64>,
+    /// Whether that attempt reads the file in place.
+    is_in_place: bool,
+    /// The whole copies to be made before the file is read in place; `None` before the first version.
+    copies_due: Option<u8>,
     /// The number of failures in a row, and when the first of these attempts began.
     failures: Option<(u64, u64)>,
     /// The earliest time for the next attempt, once there was one.
@@ -41,6 +57,10 @@ pub(super) struct CopyPace {
 impl CopyPace {
     /// Plans while no attempt is under way, so one that has not [succeeded](Self::succeeded) has failed.
     pub(super) fn plan(&mut self, now_ms: u64) -> CopyPlan {
+        if std::mem::take(&mut self.is_in_place) {
+            // That says nothing about whether a whole copy can be made, so one follows at once.
+            (self.began_ms, self.copies_due) = (None, Some(STILL_COPIES_MIN));
+        }
         if let Some(began_ms) = self.began_ms.take() {
             let (count, _) = self.failures.get_or_insert((0, began_ms));
             *count += 1;
@@ -55,6 +75,13 @@ impl CopyPace {
             None | Some((..UNNOTICED_FAILURES_MAX, _)) => CopyEffort::Unnoticed,
             Some(_) => CopyEffort::Delaying,
         })
+    }
+
+    /// Has the attempt that was just planned read a file of this size in place, if that will probably stay as it is.
+    pub(super) fn try_in_place(&mut self, size: u64) -> bool {
+        self.is_in_place =
+            size >= IN_PLACE_BYTES_MIN && self.copies_due == Some(0) && self.failures.is_none();
+        self.is_in_place
     }
 
     /// A flush waits: the rest after a version is over.
@@ -72,8 +99,13 @@ impl CopyPace {
         }
     }
 
-    pub(super) fn succeeded(&mut self, size: u64, now_ms: u64) {
+    pub(super) fn succeeded(&mut self, size: u64, file: FileActivity, now_ms: u64) {
         let Some(began_ms) = self.began_ms.take() else { return };
+        self.is_in_place = false;
+        self.copies_due = Some(match file {
+            FileActivity::Still => self.copies_due.unwrap_or(0).saturating_sub(1),
+            FileActivity::Written => STILL_COPIES_MIN,
+        });
         let rest_ms = cost_ms(size, now_ms - began_ms);
         self.next_ms = Some(began_ms + rest_ms.clamp(REST_MS_MIN, REST_MS_MAX));
         (self.failures, self.owed) = (None, 0);
@@ -108,7 +140,7 @@ mod tests {
         let succeeds = |now_ms: &u64| {
             let is_enough = pace.plan(*now_ms) == CopyPlan::Copy(needed);
             if is_enough {
-                pace.succeeded(size, *now_ms);
+                pace.succeeded(size, FileActivity::Still, *now_ms);
             }
             is_enough
         };
@@ -119,6 +151,31 @@ mod tests {
     fn a_larger_database_is_copied_less_often() {
         let count = |size| versions(size, CopyEffort::Unnoticed).len();
         assert_eq!([4_096, 100_000_000, 10_000_000_000].map(count), [60, 12, 6]);
+    }
+
+    /// The numbers of the attempts, among 12, that read in place. The file is written during the one with this number.
+    fn read_in_place(size: u64, written: u64) -> Vec<u64> {
+        let (mut pace, mut now_ms) = (CopyPace::default(), 0);
+        let is_in_place = |number: &u64| {
+            assert_eq!(pace.plan(now_ms), CopyPlan::Copy(CopyEffort::Unnoticed));
+            let is_in_place = pace.try_in_place(size);
+            match (*number == written, is_in_place) {
+                // It fails, and the next attempt does not wait.
+                (true, true) => return true,
+                (true, false) => pace.succeeded(size, FileActivity::Written, now_ms),
+                (false, _) => pace.succeeded(size, FileActivity::Still, now_ms),
+            }
+            now_ms += REST_MS_MAX;
+            is_in_place
+        };
+        (0..12).filter(is_in_place).collect()
+    }
+
+    #[test]
+    fn a_large_file_is_read_in_place_while_it_holds_still_for_its_transfers() {
+        assert_eq!(read_in_place(IN_PLACE_BYTES_MIN, 0), [9, 10, 11]);
+        assert_eq!(read_in_place(IN_PLACE_BYTES_MIN, 2), [1, 2, 11]);
+        assert!(read_in_place(IN_PLACE_BYTES_MIN - 1, 2).is_empty());
     }
 
     #[test]
@@ -135,7 +192,7 @@ mod tests {
         });
         assert_eq!(overdue_ms, Some(OVERDUE_MS));
         assert!((40_000..60_000).any(|now_ms| matches!(pace.plan(now_ms), CopyPlan::Copy(_))));
-        pace.succeeded(4_096, 60_000);
+        pace.succeeded(4_096, FileActivity::Still, 60_000);
         assert!(!pace.is_overdue(60_000));
     }
 
@@ -160,7 +217,7 @@ mod tests {
     fn a_flush_ends_the_rest_after_a_version_but_not_that_after_a_failure() {
         let mut pace = CopyPace::default();
         pace.plan(0);
-        pace.succeeded(4_096, 10);
+        pace.succeeded(4_096, FileActivity::Still, 10);
         pace.hurry(20);
         assert_eq!(pace.plan(20), CopyPlan::Copy(CopyEffort::Unnoticed));
         assert_eq!(pace.plan(30), CopyPlan::Rest { until_ms: 130 });

@@ -6,11 +6,11 @@ use pickbox_raft::core::ids::NodeId;
 use pickbox_types::moment_scope::MomentScope;
 use pickbox_types::sqlite::DatabaseHeader;
 
-use super::pace::CopyPlan;
+use super::pace::{CopyPlan, FileActivity};
 use crate::agreed::Touched;
 use crate::agreed::level::Level;
 use crate::content_id::ContentId;
-use crate::contents::{Reading, Ticket};
+use crate::contents::{CopyEffort, Reading, Ticket};
 use crate::engine::clients::pending_transactions::Part;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
@@ -207,6 +207,8 @@ impl Engine {
             return Ok(false);
         }
         let (now_ms, dir) = (self.clock.now_ms, self.dir(row.parent));
+        // A node that is alone has to keep a whole copy.
+        let is_alone = self.is_majority(&[self.me].into());
         let copies = self.databases.all.entry(id).or_default();
         if self.clients.barriers.flushes.wait_for(id) {
             copies.pace.hurry(now_ms);
@@ -215,6 +217,9 @@ impl Engine {
             CopyPlan::Rest { until_ms } => self.rest_until(id, row, until_ms)?,
             CopyPlan::Copy(effort) => {
                 copies.stamp = dir.ok().and_then(|dir| DatabaseStamp::of(&dir, &row.name));
+                let size = copies.stamp.map_or(0, |stamp| stamp.database.size);
+                let is_in_place = !is_alone && copies.pace.try_in_place(size);
+                let effort = if is_in_place { CopyEffort::LogOnly } else { effort };
                 let group = (self.peers(), self.quorum());
                 let directory = self.own_directory(id)?;
                 let reading =
@@ -237,8 +242,20 @@ impl Engine {
         row: &Placed,
         size: u64,
     ) {
+        if !self.databases.has(id) {
+            return;
+        }
+        let now = self.look(row.parent, &row.name);
         if let Some(copies) = self.databases.all.get_mut(&id) {
-            copies.pace.succeeded(size, self.clock.now_ms);
+            let is_as_copied = |now: &Stat| {
+                copies.stamp.is_some_and(|stamp| stamp.database.same_content_hint(now))
+            };
+            let file = if now.is_surely(is_as_copied) {
+                FileActivity::Still
+            } else {
+                FileActivity::Written
+            };
+            copies.pace.succeeded(size, file, self.clock.now_ms);
             copies.held_ms = Some(self.clock.now_ms);
             self.tidy_database(id, row);
         }

@@ -2,6 +2,7 @@
 
 mod costs;
 mod cuts;
+mod databases;
 mod deltas;
 mod faults;
 mod rig;
