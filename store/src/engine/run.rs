@@ -25,7 +25,7 @@ const EVENTS_PER_TURN: usize = 64;
 const TRIED_PER_TURN: u64 = 128;
 /// Rows that may wait for a proposal before sightings have to wait with the watcher.
 const OUTBOX_MAX: usize = 16 * 1024;
-/// Rows that are taken in while a proposal is in flight. The cache of rows holds them.
+/// Rows that are taken in while a proposal is in flight or has to wait. The cache of rows holds them.
 const NEXT_BATCH_ROWS: usize = 1_024;
 /// How long sightings wait for one proposal. A node without a majority must still know what is pending.
 const BATCH_WAIT_MS: u64 = 250;
@@ -273,8 +273,8 @@ impl Engine {
     /// Whether the next proposal is full already. More rows and bytes would only be pushed out of memory
     /// before their turn, and be read again.
     fn is_next_batch_full(&self) -> bool {
-        let Outbound { data, sent_ms, .. } = &self.outbound;
-        self.pending.in_flight_count() > 0
+        let Outbound { data, sent_ms, pace, .. } = &self.outbound;
+        (self.pending.in_flight_count() > 0 || pace.waits(self.clock.now_ms))
             && !self.cuts.is_pausing()
             && !self.order.services.is_focus_exclusive()
             && self.clock.now_ms < sent_ms + BATCH_WAIT_MS

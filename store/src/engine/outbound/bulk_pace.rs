@@ -3,6 +3,10 @@
 //! A host can commit files faster than the others place them, and they place in the order of the log. So while other
 //! hosts make changes too, many files go in small batches, each once the batch before the last is in all folders. The
 //! queue is then in this host's outbox, and no order changes.
+//!
+//! That costs throughput, since the others are idle while a batch is committed. So the batches grow, and overlap, with
+//! the time since the last such change. An edit then waits for a small part of the pause before it, and a single edit
+//! slows only the beginning of a burst.
 
 use std::collections::BTreeMap;
 
@@ -21,26 +25,38 @@ const SHARED_MS: u64 = 30_000;
 const BATCH_OPS_MIN: usize = 24;
 /// A batch gets one for each so many microseconds that a commit takes, so that a slow network or disk is not idle.
 const US_PER_OP: u64 = 100;
+/// For each so many milliseconds since the last change of another host, the others may be one more operation behind.
+/// Placing a file takes about a hundredth of that.
+const QUIET_MS_PER_OP: u64 = 20;
 /// A node is awaited for so long. One that is slower does not hold up the others.
 const PATIENCE_MS: u64 = 1_000;
 /// After this time its answer counts as lost.
 const LOST_MS: u64 = 20_000;
 
+/// A question to a node: whether a batch is in its folder.
+#[derive(Clone, Copy, Debug)]
+struct Question {
+    asked_ms: u64,
+    /// The operations of the batches that were committed since.
+    later_ops: usize,
+}
+
 /// The state of the batches.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct BulkPace {
-    shared_until_ms: u64,
+    /// When another host last changed files.
+    shared_ms: Option<u64>,
     /// The shortest time that a commit has taken.
     fastest_us: Option<u64>,
     last_batch: Option<LogIndex>,
-    /// When each node was asked that has not answered.
-    asked_ms: BTreeMap<NodeId, u64>,
+    /// The nodes that have not answered.
+    unanswered: BTreeMap<NodeId, Question>,
 }
 
 impl BulkPace {
     /// Another host has changed files, or a service may do so at any time.
     pub(in crate::engine) fn share(&mut self, now_ms: u64) {
-        self.shared_until_ms = now_ms + SHARED_MS;
+        self.shared_ms = Some(now_ms);
     }
 
     /// A proposal of this host was committed after this time.
@@ -50,45 +66,67 @@ impl BulkPace {
 
     /// The number of operations at which a draft takes no further new files.
     pub(super) fn ops_max(&self, now_ms: u64) -> usize {
-        let ops = usize::try_from(self.fastest_us.unwrap_or(0) / US_PER_OP).unwrap_or(usize::MAX);
-        if now_ms < self.shared_until_ms { ops.max(BATCH_OPS_MIN) } else { usize::MAX }
+        self.lead(now_ms).map_or(usize::MAX, |lead| lead.max(self.ops_min()))
+    }
+
+    /// The same just after a change of another host.
+    fn ops_min(&self) -> usize {
+        count(self.fastest_us.unwrap_or(0) / US_PER_OP).max(BATCH_OPS_MIN)
+    }
+
+    /// The operations that may be sent while a question is unanswered; `None` if the log is not shared.
+    fn lead(&self, now_ms: u64) -> Option<usize> {
+        let quiet_ms = now_ms.saturating_sub(self.shared_ms?);
+        (quiet_ms < SHARED_MS).then(|| count(quiet_ms / QUIET_MS_PER_OP))
     }
 
     /// Whether the next batch has to wait.
-    pub(super) fn waits(&self, now_ms: u64) -> bool {
-        self.asked_ms.values().any(|asked_ms| now_ms < asked_ms + PATIENCE_MS)
+    pub(in crate::engine) fn waits(&self, now_ms: u64) -> bool {
+        let Some(lead) = self.lead(now_ms) else { return false };
+        self.unanswered.values().any(|question| {
+            question.later_ops + self.ops_min() > lead && now_ms < question.asked_ms + PATIENCE_MS
+        })
     }
 
     /// An entry of this host with so many operations is applied. Returns whom to ask for which entry.
     fn landed(
         &mut self,
-        (index, ops): (LogIndex, usize),
+        index: LogIndex,
+        ops: usize,
         peers: &[NodeId],
         now_ms: u64,
     ) -> Vec<(NodeId, LogIndex)> {
-        let is_batch = ops >= self.ops_max(now_ms) / 2;
-        let Some(before) = is_batch.then(|| self.last_batch.replace(index)).flatten() else {
+        if self.lead(now_ms).is_none() || ops < self.ops_min() / 2 {
             return Vec::new();
-        };
-        self.asked_ms.retain(|_, asked_ms| now_ms < *asked_ms + LOST_MS);
-        let due: Vec<_> = peers.iter().filter(|it| !self.asked_ms.contains_key(it)).collect();
-        self.asked_ms.extend(due.iter().map(|peer| (**peer, now_ms)));
+        }
+        let Some(before) = self.last_batch.replace(index) else { return Vec::new() };
+        self.unanswered.retain(|_, question| now_ms < question.asked_ms + LOST_MS);
+        for question in self.unanswered.values_mut() {
+            question.later_ops += ops;
+        }
+        let due: Vec<_> = peers.iter().filter(|it| !self.unanswered.contains_key(it)).collect();
+        let question = Question { asked_ms: now_ms, later_ops: 0 };
+        self.unanswered.extend(due.iter().map(|peer| (**peer, question)));
         due.into_iter().map(|peer| (*peer, before)).collect()
     }
 
     /// A node has answered, or cannot be reached if there is no response.
     pub(in crate::engine) fn heard(&mut self, from: NodeId, response: Option<&PeerResponse>) {
         if !matches!(response, Some(PeerResponse::Waits { .. })) {
-            self.asked_ms.remove(&from);
+            self.unanswered.remove(&from);
         }
     }
+}
+
+fn count(number: u64) -> usize {
+    usize::try_from(number).unwrap_or(usize::MAX)
 }
 
 impl Engine {
     /// A change of this host with so many operations was applied.
     pub(in crate::engine) fn pace_bulk(&mut self, ops: usize) -> Result<(), Fatal> {
-        let (entry, peers) = ((self.index.position().index, ops), self.peers());
-        for (peer, index) in self.outbound.pace.landed(entry, &peers, self.clock.now_ms) {
+        let (entry, peers) = (self.index.position().index, self.peers());
+        for (peer, index) in self.outbound.pace.landed(entry, ops, &peers, self.clock.now_ms) {
             self.ask_peer(peer, PACES, PeerRequest::Placed { index, below: RelPath::root() })?;
         }
         Ok(())
@@ -109,7 +147,7 @@ mod tests {
     fn a_host_that_writes_alone_is_not_paced() {
         let mut pace = BulkPace::default();
         for index in 1..9 {
-            assert_eq!(pace.landed((LogIndex::new(index), 4_000), &peers(), index), []);
+            assert_eq!(pace.landed(LogIndex::new(index), 4_000, &peers(), index), []);
         }
         assert_eq!((pace.waits(9), pace.ops_max(9)), (false, usize::MAX));
     }
@@ -119,8 +157,8 @@ mod tests {
         let (mut pace, [near, far]) = (BulkPace::default(), peers());
         let [first, second] = [1, 2].map(LogIndex::new);
         pace.share(0);
-        assert_eq!(pace.landed((first, 24), &peers(), 1), []);
-        assert_eq!(pace.landed((second, 24), &peers(), 2), [(near, first), (far, first)]);
+        assert_eq!(pace.landed(first, 24, &peers(), 1), []);
+        assert_eq!(pace.landed(second, 24, &peers(), 2), [(near, first), (far, first)]);
         pace.heard(near, Some(&PeerResponse::Placed { index: first }));
         pace.heard(far, Some(&PeerResponse::Waits { why: String::new() }));
         assert!(pace.waits(3));
@@ -128,7 +166,54 @@ mod tests {
         assert!(!pace.waits(3));
     }
 
+    /// The operations that a host sends before it waits, if no node answers. The last edit elsewhere is so long ago.
+    fn sent_unanswered(quiet_ms: u64, entry_ops_max: usize) -> usize {
+        let (mut pace, mut sent) = (BulkPace::default(), 0);
+        pace.share(0);
+        while !pace.waits(quiet_ms) {
+            let ops = pace.ops_max(quiet_ms).min(entry_ops_max);
+            sent += ops;
+            pace.landed(LogIndex::new(sent.try_into().unwrap()), ops, &peers(), quiet_ms);
+        }
+        sent
+    }
+
+    #[test]
+    fn batches_grow_and_overlap_after_an_edit_elsewhere() {
+        let sent = [0, 400, 1_000, 2_000, 20_000].map(|quiet_ms| sent_unanswered(quiet_ms, 200));
+        assert_eq!(sent, [2 * 24, 2 * 24, 3 * 50, 3 * 100, 7 * 200]);
+    }
+
+    #[test]
+    fn another_edit_makes_the_batches_small_again() {
+        let mut pace = BulkPace::default();
+        pace.share(0);
+        for index in [1, 2] {
+            pace.landed(LogIndex::new(index), 200, &peers(), 9_000);
+        }
+        assert_eq!((pace.waits(9_001), pace.ops_max(9_001)), (false, 450));
+        pace.share(9_001);
+        assert_eq!((pace.waits(9_001), pace.ops_max(9_001)), (true, BATCH_OPS_MIN));
+    }
+
     proptest! {
+        #[test]
+        fn the_backlog_is_in_proportion_to_the_quiet_time(
+            quiet_ms in 0..SHARED_MS, entry_ops_max in BATCH_OPS_MIN..5_000,
+        ) {
+            let lead = count(quiet_ms / QUIET_MS_PER_OP).max(BATCH_OPS_MIN);
+            prop_assert!(sent_unanswered(quiet_ms, entry_ops_max) <= 4 * lead);
+        }
+
+        #[test]
+        fn single_edits_never_wait(entries in prop::collection::vec(1..12_usize, 0..200)) {
+            let mut pace = BulkPace::default();
+            pace.share(0);
+            for (now_ms, ops) in (1..).zip(entries) {
+                prop_assert_eq!(pace.landed(LogIndex::new(now_ms), ops, &peers(), now_ms), []);
+            }
+        }
+
         #[test]
         fn a_silent_node_takes_a_twentieth_of_the_time(step_ms in 1..100_u64) {
             let (mut pace, mut waited_ms) = (BulkPace::default(), 0);
@@ -137,7 +222,7 @@ mod tests {
                 if pace.waits(now_ms) {
                     waited_ms += step_ms;
                 } else {
-                    pace.landed((LogIndex::new(now_ms), 24), &peers(), now_ms);
+                    pace.landed(LogIndex::new(now_ms), 24, &peers(), now_ms);
                 }
             }
             prop_assert!((PATIENCE_MS..=4 * (PATIENCE_MS + step_ms)).contains(&waited_ms));
