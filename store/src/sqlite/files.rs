@@ -147,6 +147,15 @@ impl OpenDatabase {
         self.is_being_overwritten() || self.needs_rollback(dir)
     }
 
+    /// How long a copy should wait because it could not be trusted yet: the last connection has just moved its log into
+    /// the file. That is at most one tick of the kernel; a coarser clock is not waited for.
+    pub(crate) fn settles_in_ms(&self, dir: &Dir) -> u64 {
+        if !self.header.uses_wal || filled_wal(dir, &self.name).is_some() {
+            return 0;
+        }
+        self.file.stat().map_or(0, |stat| (TICK_MS + 1).saturating_sub(age_ms(dir, &stat)))
+    }
+
     /// Whether the file still has this header and these times, and no transaction is half written.
     pub(super) fn is_unchanged(
         &self,

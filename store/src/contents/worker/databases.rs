@@ -1,6 +1,8 @@
 //! Snapshots of SQLite databases. Like other [snapshots](super::snapshots), they are files in staging without a name.
 //! That of a database which is read in place has only the pages of its log.
 
+use std::time::Duration;
+
 use pickbox_types::moment_scope::MomentScope;
 
 use super::ContentWorker;
@@ -30,7 +32,8 @@ impl ContentWorker {
             let database = OpenDatabase::open(&dir, &name)?;
             Some((dir, database))
         });
-        let Some(source) = source else { return Some(Done::OfferChanged(ticket)) };
+        let Some((dir, database)) = source else { return Some(Done::OfferChanged(ticket)) };
+        let due = self.now() + Duration::from_millis(database.settles_in_ms(&dir));
         let partial = match self.create_partial(PullKey::Own(ticket), size, Reservation::Whole) {
             Ok(partial) => partial,
             Err(reason) => {
@@ -41,7 +44,7 @@ impl ContentWorker {
         };
         partial.remove(&self.parts.staging);
         let spare = (&self.parts.staging, Name::made(format!("t.own.{}.journal", ticket.0)));
-        let mut copy = DatabaseCopy::new(source, partial.into_file(), effort, spare);
+        let mut copy = DatabaseCopy::new((dir, database), partial.into_file(), effort, spare);
         if let Some(scope) = moment {
             match Marker::create(self.parts.watched.clone(), scope.marker(ticket.0)) {
                 Ok(marker) => copy.mark_moment_in(marker),
@@ -51,7 +54,7 @@ impl ContentWorker {
             }
         }
         self.database_copies.insert(ticket, copy);
-        self.jobs.push(ReadJob::Database { ticket, size });
+        self.jobs.push(ReadJob::Database { ticket, size, due });
         None
     }
 

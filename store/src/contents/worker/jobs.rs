@@ -1,6 +1,8 @@
 //! Long reads, done piece by piece between messages. And the end of each content: it is synced and named, and the
 //! protocol hears of it.
 
+use std::time::Duration;
+
 use super::content_file::{ContentFile, offer_over};
 use super::syncs::sync_all;
 use super::{ContentWorker, TurnResult};
@@ -20,8 +22,8 @@ pub(super) enum ReadJob {
     List { source: Source, size: u64 },
     /// Makes the private copy of an offered file.
     Snapshot { ticket: Ticket, size: u64 },
-    /// The same for an SQLite database.
-    Database { ticket: Ticket, size: u64 },
+    /// The same for an SQLite database, from the time `due` on.
+    Database { ticket: Ticket, size: u64, due: Duration },
     /// Copies a file of this node into staging.
     Copy {
         key: PullKey,
@@ -87,6 +89,11 @@ impl ReadJob {
         }
     }
 
+    /// When it may begin.
+    pub(super) fn due(&self) -> Duration {
+        if let Self::Database { due, .. } = self { *due } else { Duration::ZERO }
+    }
+
     fn size(&self) -> u64 {
         match self {
             Self::List { size, .. } | Self::Snapshot { size, .. } | Self::Database { size, .. } => {
@@ -118,7 +125,9 @@ impl ContentWorker {
             let yields = prefers_services && !self.machine.zone_of(job.transfer()).is_service();
             (yields, prefers_short.then(|| job.size()))
         };
-        let (at, _) = self.jobs.iter().enumerate().min_by_key(|(_, job)| rank(job))?;
+        let now = self.now();
+        let ready = self.jobs.iter().enumerate().filter(|(_, job)| job.due() <= now);
+        let (at, _) = ready.min_by_key(|(_, job)| rank(job))?;
         let size = self.jobs.get(at)?.size();
         let job = self.jobs.remove(at);
         if self.step_job(&job) {

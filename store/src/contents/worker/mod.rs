@@ -474,6 +474,7 @@ impl ContentWorker {
             self.report_deadline(),
             self.search_deadline(self.turn_begun),
             self.scrubber.deadline(),
+            self.jobs.iter().map(ReadJob::due).min(),
         ];
         let with_events = with_events.into_iter().filter(|_| !self.has_event_backlog());
         with_events

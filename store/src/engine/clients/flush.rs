@@ -234,7 +234,7 @@ impl Engine {
     fn hurry(&mut self, items: &BTreeSet<PendingItem>) -> Result<(), Fatal> {
         for item in items {
             let PendingItem::Row(id) = *item else { continue };
-            self.databases.retry(id, self.clock.now_ms);
+            self.databases.retry(id);
             if self.pending.is_weighing(id) {
                 self.deletions.held.series.flush();
             }

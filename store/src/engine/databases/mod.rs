@@ -104,9 +104,9 @@ impl Databases {
     }
 
     /// A flush has begun to wait for a row.
-    pub(super) fn retry(&mut self, id: LocalId, now_ms: u64) {
+    pub(super) fn retry(&mut self, id: LocalId) {
         if let Some(copies) = self.all.get_mut(&id) {
-            copies.pace.retry(now_ms);
+            copies.pace.retry();
         }
     }
 

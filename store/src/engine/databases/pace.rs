@@ -52,6 +52,8 @@ pub(super) struct CopyPace {
     next_ms: Option<u64>,
     /// The attempts that a flush still waits for, although the database was found to be locked.
     owed: u8,
+    /// Whether a flush has begun since the last attempt did.
+    is_due: bool,
 }
 
 impl CopyPace {
@@ -67,7 +69,10 @@ impl CopyPace {
             self.owed = self.owed.saturating_sub(1);
             self.next_ms = Some(now_ms + (*count * RETRY_MS).min(RETRY_MS_MAX));
         }
-        if let Some(until_ms) = self.next_ms.filter(|next_ms| now_ms < *next_ms) {
+        if !std::mem::take(&mut self.is_due)
+            && let Some(until_ms) = self.next_ms
+            && now_ms < until_ms
+        {
             return CopyPlan::Rest { until_ms };
         }
         self.began_ms = Some(now_ms);
@@ -91,17 +96,18 @@ impl CopyPace {
         }
     }
 
-    /// A flush has begun. What has locked the database may be over, so an attempt from now on decides.
-    pub(super) fn retry(&mut self, now_ms: u64) {
+    /// A flush has begun. What has disturbed or locked the database may be over, so the next attempt does not wait, and
+    /// decides.
+    pub(super) fn retry(&mut self) {
+        self.is_due = true;
         if self.is_stuck() {
             self.owed = 1 + u8::from(self.is_attempting());
-            self.next_ms = Some(now_ms);
         }
     }
 
     pub(super) fn succeeded(&mut self, size: u64, file: FileActivity, now_ms: u64) {
         let Some(began_ms) = self.began_ms.take() else { return };
-        self.is_in_place = false;
+        (self.is_in_place, self.is_due) = (false, false);
         self.copies_due = Some(match file {
             FileActivity::Still => self.copies_due.unwrap_or(0).saturating_sub(1),
             FileActivity::Written => STILL_COPIES_MIN,
@@ -202,7 +208,7 @@ mod tests {
             let mut pace = CopyPace::default();
             (0..flush_ms).step_by(100).for_each(|now_ms| _ = pace.plan(now_ms));
             assert!(pace.is_stuck());
-            pace.retry(flush_ms);
+            pace.retry();
             let (mut now_ms, mut attempts) = (flush_ms, 0);
             while !pace.is_stuck() {
                 assert!(pace.is_overdue(now_ms));
@@ -223,5 +229,20 @@ mod tests {
         assert_eq!(pace.plan(30), CopyPlan::Rest { until_ms: 130 });
         pace.hurry(40);
         assert_eq!(pace.plan(40), CopyPlan::Rest { until_ms: 130 });
+    }
+
+    /// A program commits and closes the database, which fails the copy that its commit has started. Then it flushes.
+    #[test]
+    fn a_new_flush_gets_one_attempt_without_a_pause() {
+        for has_failed_before in [false, true] {
+            let mut pace = CopyPace::default();
+            pace.plan(0);
+            if has_failed_before {
+                assert_eq!(pace.plan(5), CopyPlan::Rest { until_ms: 105 });
+            }
+            pace.retry();
+            assert_eq!(pace.plan(10), CopyPlan::Copy(CopyEffort::Unnoticed));
+            assert_eq!(pace.plan(20), CopyPlan::Rest { until_ms: 220 });
+        }
     }
 }

@@ -1,8 +1,8 @@
-//! Offers of SQLite databases that are read in place.
+//! Offers of SQLite databases.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use pickbox_types::sqlite::wal::example_wal;
 
@@ -61,4 +61,20 @@ fn a_checkpoint_ends_the_offer_and_a_change_of_the_log_does_not() {
         let is_held = cluster.held(1).unwrap().0 == ContentId::of(&data);
         assert_eq!((has_failed, is_held), (is_checkpoint, !is_checkpoint));
     }
+}
+
+/// The workers' clocks stand still until they are moved. The time of the file is set to follow them.
+#[test]
+fn the_copy_of_a_database_that_was_just_closed_waits_for_the_tick_and_does_not_fail() {
+    let (mut cluster, data) = (Cluster::new(3), database(MIB));
+    cluster.reading = Reading::Database { effort: CopyEffort::Unnoticed, moment: None };
+    cluster.settle();
+    // On a busy machine the tick can be over before the worker looks. The copy then succeeds at once.
+    let ticket = cluster.write_and_offer(1, "db", &data);
+    cluster.settle();
+    let file = File::options().write(true).open(cluster.path(1, "folder").join("db")).unwrap();
+    file.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+    cluster.pass(Duration::from_millis(21));
+    assert!(!cluster.nodes[&1].seen.contains(&ContentEvent::Changed(ticket)));
+    assert_eq!(cluster.held(1).unwrap().0, ContentId::of(&data));
 }
