@@ -113,7 +113,7 @@ fn look(
             if !hint.wants_content() {
                 return Ok(Seen::StatOnly(stat));
             }
-            let seen = read(dir, name, &file)?;
+            let seen = read(dir, name, &file, patience.0)?;
             // A program that opened it after the first check may have truncated it and not written
             // yet.
             Ok(if was_opened(dir, &file, &seen, patience) { Seen::Busy(stat) } else { seen })
@@ -153,10 +153,15 @@ fn was_opened(dir: &Dir, file: &File, seen: &Seen, patience: (Patience, Evidence
     is_busy(dir, file, patience) || !file.stat().is_ok_and(is_as_read)
 }
 
-fn read(dir: &Dir, name: &Name, file: &File) -> Result<Seen, FolderError> {
+fn read(dir: &Dir, name: &Name, file: &File, patience: Patience) -> Result<Seen, FolderError> {
     let (stat, bytes) = dir.read_small_from(name, file, INLINE_BYTES_MAX)?;
     Ok(match bytes {
-        Some(data) => Seen::Small { stat, content: ContentId::of(&data), data },
+        Some(data) => {
+            // The open file tells this in one call, where the store would need five. It belongs to `stat` only if
+            // `was_opened` finds no change afterwards.
+            let is_bare = patience != Patience::None && file.is_bare();
+            Seen::Small { stat, content: ContentId::of(&data), data, is_bare }
+        }
         None => Seen::Large(stat),
     })
 }
@@ -180,7 +185,9 @@ mod tests {
         std::fs::create_dir(dir.path().join("d")).unwrap();
         std::os::unix::fs::symlink("x", dir.path().join("l")).unwrap();
         let wrote = Hint::WROTE;
-        let Seen::Small { content, data, stat } = look_at(&dir, "small", wrote) else { panic!() };
+        let Seen::Small { content, data, stat, .. } = look_at(&dir, "small", wrote) else {
+            panic!()
+        };
         assert_eq!((data.as_slice(), stat.size), (&b"abc"[..], 3));
         assert_eq!(content, ContentId::of(b"abc"));
         assert!(matches!(look_at(&dir, "large", wrote), Seen::Large(stat) if stat.size == 32769));
@@ -193,6 +200,23 @@ mod tests {
         assert_eq!(look_at(&dir, "small/x", wrote), Seen::ParentGone);
         assert_eq!(look_at(&dir, "l/x", wrote), Seen::ParentGone);
         assert!(matches!(look_at(&dir, "", wrote), Seen::Directory(_)));
+    }
+
+    #[test]
+    fn a_file_is_bare_only_without_attributes_and_with_a_check_after_the_read() {
+        let _no_forks = crate::forks::NoForks::hold();
+        let dir = tempfile::tempdir().unwrap();
+        let (path, folder) = (dir.path().join("f"), Folder::open(dir.path()).unwrap());
+        let is_bare = |patience| {
+            let (_, seen) = examine(&folder, &RelPath::new("f").unwrap(), Hint::WROTE, patience);
+            let Seen::Small { is_bare, .. } = seen else { panic!("{seen:?}") };
+            is_bare
+        };
+        pickbox_fs::lease::ignore_sigio().unwrap();
+        std::fs::write(&path, b"abc").unwrap();
+        assert_eq!([Patience::Wait, Patience::None].map(is_bare), [true, false]);
+        rustix::fs::setxattr(&path, "user.note", b"", rustix::fs::XattrFlags::empty()).unwrap();
+        assert!(!is_bare(Patience::Wait));
     }
 
     /// trap T6: no part of a file is reported while its writer has it open.

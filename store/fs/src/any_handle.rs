@@ -198,6 +198,10 @@ impl FileHandle {
         either!(self, handle => handle.attributes())
     }
 
+    pub(super) fn attributes_of_open(&self) -> Result<Vec<u8>> {
+        either!(self, handle => handle.attributes_of_open())
+    }
+
     pub(super) fn attribute(&self, name: &[u8]) -> Result<Vec<u8>> {
         either!(self, handle => handle.attribute(name))
     }

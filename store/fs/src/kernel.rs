@@ -385,6 +385,11 @@ impl FileHandle {
         read_growing(|buffer| rustix::fs::listxattr(&path, buffer))
     }
 
+    /// The same without the detour over /proc, for a handle that is open for reading.
+    pub(super) fn attributes_of_open(&self) -> Result<Vec<u8>> {
+        read_growing(|buffer| rustix::fs::flistxattr(&self.0, buffer))
+    }
+
     pub(super) fn attribute(&self, name: &[u8]) -> Result<Vec<u8>> {
         read_growing(|buffer| match rustix::fs::fgetxattr(&self.0, name, &mut *buffer) {
             Err(Errno::BADF) => rustix::fs::getxattr(self.proc_path(), name, buffer),

@@ -4,7 +4,7 @@ use rustix::io::Errno;
 
 use super::access_list::{ACCESS, DEFAULT, lists_of};
 use super::inherit::is_unsupported;
-use super::{Dir, FileHandle, FolderError, Result, Stat};
+use super::{Dir, File, FileHandle, FolderError, Result, Stat};
 use pickbox_types::access_list::Lists;
 use pickbox_types::name::Name;
 use pickbox_types::xattr::{XATTR_PREFIX, Xattr, Xattrs, is_kept};
@@ -94,17 +94,32 @@ impl Dir {
     }
 }
 
-/// The names of all attributes of an inode, each followed by a zero byte. A file system without attributes has none.
-pub(super) fn list(entry: &FileHandle) -> std::result::Result<Vec<u8>, Errno> {
-    match entry.attributes() {
-        Err(Errno::OPNOTSUPP) => Ok(Vec::new()),
-        other => other,
+impl File {
+    /// Whether it is certain that the file has no attributes of users and no access list.
+    #[must_use]
+    pub fn is_bare(&self) -> bool {
+        let counts = |name: &[u8]| name.starts_with(XATTR_PREFIX) || name == ACCESS;
+        list_open(&self.handle).is_ok_and(|listed| !listed.split(|byte| *byte == 0).any(counts))
     }
 }
 
-/// Removes all attributes of users, as far as possible.
+/// The names of all attributes of an inode, each followed by a zero byte. A file system without attributes has none.
+pub(super) fn list(entry: &FileHandle) -> std::result::Result<Vec<u8>, Errno> {
+    entry.attributes().or_else(none_if_unsupported)
+}
+
+/// The same for a file that is open for reading.
+fn list_open(file: &FileHandle) -> std::result::Result<Vec<u8>, Errno> {
+    file.attributes_of_open().or_else(none_if_unsupported)
+}
+
+fn none_if_unsupported(errno: Errno) -> std::result::Result<Vec<u8>, Errno> {
+    if errno == Errno::OPNOTSUPP { Ok(Vec::new()) } else { Err(errno) }
+}
+
+/// Removes all attributes of users from an open file, as far as possible.
 pub(super) fn clear(entry: &FileHandle) -> std::result::Result<(), Errno> {
-    let listed = list(entry)?;
+    let listed = list_open(entry)?;
     let mut names = listed.split(|byte| *byte == 0).filter(|name| name.starts_with(XATTR_PREFIX));
     names.try_for_each(|name| match entry.remove_attribute(name) {
         Err(errno) if is_unsupported(errno) => Ok(()),

@@ -150,6 +150,8 @@ pub enum Seen {
         content: ContentId,
         /// All bytes.
         data: Vec<u8>,
+        /// Whether it is known to have had no attributes of users and no access list meanwhile.
+        is_bare: bool,
     },
     /// A larger file without a writer. Its content must be hashed elsewhere.
     Large(Stat),

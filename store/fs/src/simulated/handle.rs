@@ -315,6 +315,10 @@ impl SimulatedHandle {
         Ok(names.flat_map(|name| name.iter().copied().chain([0])).collect())
     }
 
+    pub(crate) fn attributes_of_open(&self) -> Result<Vec<u8>> {
+        self.attributes()
+    }
+
     pub(crate) fn attribute(&self, name: &[u8]) -> Result<Vec<u8>> {
         let volume = self.call("getxattr", b"")?;
         volume.inode(self.at.id)?.attributes.get(name).cloned().ok_or(Errno::NODATA)

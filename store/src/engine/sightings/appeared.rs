@@ -64,8 +64,7 @@ impl Engine {
             || hint.has(Hint::ATTRIBUTES.with(Hint::ASKED))
             || hint.has(Hint::SCANNED) && self.sightings.review.covers(&found.stat)
         {
-            let Some(read) = self.read_attributes_or_retry((parent, name), &found.stat, known)?
-            else {
+            let Some(read) = self.attributes_of((parent, name), &found, known)? else {
                 if found.stat.kind == Kind::Directory {
                     // The watcher reports its entries only once.
                     self.owe_list(&found.stat);

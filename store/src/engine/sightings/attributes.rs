@@ -12,8 +12,9 @@ use crate::access_list::Lists;
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::WatchRequest;
 use crate::engine::sightings::left_out::LeftOut;
+use crate::engine::sightings::observed_entry::ObservedEntry;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Kind, ReplicatedAttributes, Stat};
+use crate::folder::{Dir, FolderError, Kind, ReplicatedAttributes, Stat, UserAttributes};
 use crate::name::Name;
 use crate::placed::{LocalId, Seen};
 use crate::record::Body;
@@ -31,6 +32,14 @@ pub(in crate::engine) struct ReadAttributes {
     pub(in crate::engine) is_denied: bool,
     /// The full names of attributes that do not fit into the log.
     left_out: Vec<Vec<u8>>,
+}
+
+/// The attributes of an inode as the disk has them.
+#[derive(Debug)]
+struct RawAttributes {
+    found: UserAttributes,
+    /// Its metadata just after they were read.
+    now: Stat,
 }
 
 /// Attributes of files that had changed again when they were read. A file that grows all the time always has: its
@@ -114,7 +123,18 @@ impl Engine {
         if stat.kind == Kind::Symlink {
             return Ok(ReadAttributes::default());
         }
-        let (mut found, now) = dir.user_attributes(name, stat)?;
+        let (found, now) = dir.user_attributes(name, stat)?;
+        self.interpret_attributes(dir, RawAttributes { found, now }, stat, known)
+    }
+
+    /// What the attributes on the disk mean for the log.
+    fn interpret_attributes(
+        &mut self,
+        dir: &Dir,
+        RawAttributes { mut found, now }: RawAttributes,
+        stat: &Stat,
+        known: Option<&Seen>,
+    ) -> Result<ReadAttributes, AttributesUnknown> {
         // A file that was renamed brings its own past along: that of the name belongs to another file.
         let at_name = known.filter(|known| known.stat.same_inode(stat));
         let needs_past =
@@ -139,6 +159,27 @@ impl Engine {
         }
         let attached = self.with_unknown(attached, stat, known);
         Ok(ReadAttributes { attached, is_denied: found.is_denied, left_out: found.left_out })
+    }
+
+    /// As [`Self::read_attributes_or_retry`], for something that the watcher has seen. Its word is taken for a new file
+    /// without attributes. A file with a row may have got some from the log since, within one tick of the clock.
+    pub(super) fn attributes_of(
+        &mut self,
+        (parent, name): (LocalId, &Name),
+        seen: &ObservedEntry,
+        known: Option<&Seen>,
+    ) -> Result<Option<ReadAttributes>, Fatal> {
+        if seen.is_bare
+            && known.is_none()
+            && self.tables()?.of_inode(seen.stat.ino)?.is_none()
+            && let Ok(dir) = self.dir(parent)
+        {
+            let none = RawAttributes { found: UserAttributes::default(), now: seen.stat };
+            if let Ok(read) = self.interpret_attributes(&dir, none, &seen.stat, None) {
+                return Ok(Some(read));
+            }
+        }
+        self.read_attributes_or_retry((parent, name), &seen.stat, known)
     }
 
     /// As [`Self::read_attributes`], for a row that is about to be updated. What could not be read is read again later.

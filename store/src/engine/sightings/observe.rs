@@ -109,9 +109,10 @@ impl Engine {
             observation::Seen::Symlink { stat, target } => {
                 ObservedEntry::new(stat, Some(Body::Symlink { target }), None)
             }
-            observation::Seen::Small { stat, content, data } => {
+            observation::Seen::Small { stat, content, data, is_bare } => {
                 let body = Body::File { size: stat.size, content };
-                ObservedEntry::new(stat, Some(body), Some((content, data)))
+                let found = ObservedEntry::new(stat, Some(body), Some((content, data)));
+                ObservedEntry { is_bare, ..found }
             }
             observation::Seen::Large(stat) => {
                 self.sightings.unwritten = Some((stat, hint));

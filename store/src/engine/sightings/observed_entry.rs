@@ -16,11 +16,13 @@ pub(super) struct ObservedEntry {
     pub(super) data: Option<(ContentId, Vec<u8>)>,
     /// User attributes and access lists; `None` if they are as they were at the last look.
     pub(super) attached: Option<ReplicatedAttributes>,
+    /// Whether the watcher has found that it has none.
+    pub(super) is_bare: bool,
 }
 
 impl ObservedEntry {
     pub(super) fn new(stat: Stat, body: Option<Body>, data: Option<(ContentId, Vec<u8>)>) -> Self {
-        Self { stat, body, data, attached: None }
+        Self { stat, body, data, attached: None, is_bare: false }
     }
 
     /// An entry of which nothing was read: only a directory needs no more.

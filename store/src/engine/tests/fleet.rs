@@ -745,7 +745,8 @@ impl Fleet {
                     Kind::File => {
                         let (stat, data) = dir.read_small(&name, INLINE_BYTES_MAX).ok()?;
                         let data = data?;
-                        Seen::Small { stat, content: ContentId::of(&data), data }
+                        let is_bare = dir.open_read(&name).ok()?.is_bare();
+                        Seen::Small { stat, content: ContentId::of(&data), data, is_bare }
                     }
                 },
             },

@@ -13,6 +13,7 @@ use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
 use super::fleet::{Fleet, rel, share};
 use crate::engine::ports::{Answer, Query};
+use crate::observation::{Hint, Observation, Seen, Sighting};
 
 impl Fleet {
     fn attach(&mut self, at: usize, path: &str, name: &str, value: &[u8]) {
@@ -369,4 +370,25 @@ fn an_attribute_that_was_removed_while_its_file_waited_does_not_arrive() {
         fleet.assert_silent();
         fleet.assert_attached("f", &[("kept", "2")]);
     }
+}
+
+/// The engine may set attributes within the tick in which the watcher has found none. The look then has the current
+/// change time.
+#[test]
+fn the_watchers_word_that_a_file_is_bare_counts_only_for_a_new_one() {
+    let mut fleet = Fleet::new(2);
+    share(&mut fleet, 0, "known", "text");
+    fleet.attach(0, "known", "note", b"kept");
+    fleet.hosts[1].write("new", "text");
+    // No watcher would miss this one. It shows that the disk is not asked again.
+    setxattr(fleet.hosts[1].path("new"), "user.note", b"unread", XattrFlags::empty()).unwrap();
+    for path in ["known", "new"] {
+        let Some(Sighting::Saw(mut look)) = fleet.see(1, &rel(path)) else { panic!() };
+        let Seen::Small { is_bare, .. } = &mut look.seen else { panic!() };
+        assert!(!std::mem::replace(is_bare, true));
+        fleet.tell(1, Sighting::Saw(Observation { hint: Hint::ATTRIBUTES, ..look }));
+    }
+    fleet.settle();
+    fleet.assert_attached("known", &[("note", "kept")]);
+    assert_eq!(fleet.attached(0, "new"), BTreeMap::new());
 }
