@@ -34,6 +34,7 @@
 pub mod agreed;
 mod compression;
 pub mod contents;
+mod encoding;
 pub mod engine;
 pub mod index;
 pub mod locate;

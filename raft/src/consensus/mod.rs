@@ -610,8 +610,11 @@ impl Consensus {
             // Of two runs of one node, only one may vote and acknowledge entries.
             return;
         }
+        // A buffer that grows would copy the entries several times.
+        let room =
+            Vec::with_capacity(postcard::experimental::serialized_size(message).unwrap_or(0));
         // Serializing our own types into memory cannot fail.
-        let Ok(payload) = postcard::to_allocvec(message) else { return };
+        let Ok(payload) = postcard::to_extend(message, room) else { return };
         let control = payload.len() <= CONTROL_BYTES_MAX;
         let kind = if control { FrameKind::Control } else { FrameKind::Entries };
         self.transport.send(message.to, kind, payload);

@@ -39,7 +39,7 @@ impl std::error::Error for TooLarge {}
 /// Over [`CHANGE_BYTES_MAX`] or [`OPS_MAX`].
 pub fn encode(change: &Change, level: Level) -> Result<Vec<u8>, TooLarge> {
     let asked = change.ops.iter().map(crate::op::Op::level).max().unwrap_or_default();
-    let head = match level::edition(level.max(asked)) {
+    let mut bytes = match level::edition(level.max(asked)) {
         Some(Edition {
             payload: VERSIONED_FORMAT, since: Version(major, minor, patch), ..
         }) => {
@@ -47,7 +47,9 @@ pub fn encode(change: &Change, level: Level) -> Result<Vec<u8>, TooLarge> {
         }
         _ => vec![PAYLOAD_FORMAT],
     };
-    let bytes = postcard::to_extend(change, head).map_err(|_| TooLarge)?;
+    // A buffer that grows would copy the contents several times.
+    bytes.reserve_exact(postcard::experimental::serialized_size(change).map_err(|_| TooLarge)?);
+    crate::encoding::append(change, &mut bytes).map_err(|_| TooLarge)?;
     if bytes.len() > CHANGE_BYTES_MAX || change.ops.len() > OPS_MAX {
         return Err(TooLarge);
     }

@@ -5,6 +5,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::error::IndexError;
+use crate::encoding;
 use crate::history_rows::{HistoryFilter, HistoryKey, HistoryRow};
 use crate::name::{Name, RelPath};
 use crate::record::{Body, FileId, Record};
@@ -168,8 +169,10 @@ const ROW_BYTES: usize = 256;
 
 /// Encodes a row.
 pub(crate) fn encode<T: Serialize>(row: &T) -> Result<Vec<u8>, IndexError> {
-    postcard::to_extend(row, Vec::with_capacity(ROW_BYTES))
-        .map_err(|_| IndexError::Corrupt("a row cannot be encoded"))
+    let mut bytes = Vec::with_capacity(ROW_BYTES);
+    encoding::append(row, &mut bytes)
+        .map_err(|_| IndexError::Corrupt("a row cannot be encoded"))?;
+    Ok(bytes)
 }
 
 /// Decodes a row, which must use all of the bytes.

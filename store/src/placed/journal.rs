@@ -24,8 +24,8 @@ use super::{LocalId, Placed};
 use crate::name::Name;
 use crate::record::{Attributes, Body};
 
-/// Room for most notes about one row.
-const NOTE_BYTES: usize = 512;
+/// The length and the checksum before a record's body.
+const HEADER_BYTES: usize = 8;
 /// Maximum length of a record body: the note of a whole proposal.
 const NOTE_BYTES_MAX: u32 = 8 * 1024 * 1024;
 
@@ -94,27 +94,32 @@ impl DiskFacts {
     }
 }
 
-/// One record of the journal.
+/// One record of the journal. For writing, its row is a reference.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Note {
+pub enum Note<P = Placed> {
     /// The row is this; `None`: it was removed.
-    Row(LocalId, Option<Placed>),
+    Row(LocalId, Option<P>),
     /// The row will be this once the file is placed.
-    Intent(LocalId, Placed),
+    Intent(LocalId, P),
     /// This proposal is in flight; `None`: there is none.
     Flight(Option<ProposalNote>),
 }
 
 /// Appends a record to a buffer. A record that is too long is left out. Only a flight can be so long; it then counts as
 /// never noted.
-pub fn encode(note: &Note, buffer: &mut Vec<u8>) {
-    let Ok(body) = postcard::to_extend(note, Vec::with_capacity(NOTE_BYTES)) else { return };
-    let Some(length) = u32::try_from(body.len()).ok().filter(|len| *len <= NOTE_BYTES_MAX) else {
-        return;
-    };
-    buffer.extend_from_slice(&length.to_le_bytes());
-    buffer.extend_from_slice(&crc32fast::hash(&body).to_le_bytes());
-    buffer.extend_from_slice(&body);
+pub fn encode(note: &Note<&Placed>, buffer: &mut Vec<u8>) {
+    let start = buffer.len();
+    buffer.extend_from_slice(&[0; HEADER_BYTES]);
+    if crate::encoding::append(note, buffer).is_ok()
+        && let Some((header, body)) =
+            buffer.get_mut(start..).and_then(<[u8]>::split_first_chunk_mut)
+        && let Ok(length @ ..=NOTE_BYTES_MAX) = u32::try_from(body.len())
+    {
+        let sum = crc32fast::hash(body);
+        *header = (u64::from(sum) << u32::BITS | u64::from(length)).to_le_bytes();
+    } else {
+        buffer.truncate(start);
+    }
 }
 
 fn decode_one(bytes: &[u8]) -> Option<(Note, &[u8])> {
@@ -185,10 +190,11 @@ mod tests {
     /// Trap T19: a journal cut at any byte gives the state after a whole record, never a mix.
     #[test]
     fn a_journal_cut_anywhere_replays_a_prefix() {
+        let [first, second] = ["a", "b"].map(row);
         let notes = [
-            Note::Row(LocalId(20), Some(row("a"))),
-            Note::Intent(LocalId(21), row("b")),
-            Note::Row(LocalId(21), Some(row("b"))),
+            Note::Row(LocalId(20), Some(&first)),
+            Note::Intent(LocalId(21), &second),
+            Note::Row(LocalId(21), Some(&second)),
             Note::Row(LocalId(20), None),
         ];
         let (mut bytes, mut ends) = (Vec::new(), vec![0]);
@@ -211,10 +217,10 @@ mod tests {
     #[test]
     fn an_intent_is_over_with_the_next_note() {
         for next in
-            [Note::Row(LocalId(20), None), Note::Intent(LocalId(20), row("a")), Note::Flight(None)]
+            [Note::Row(LocalId(20), None), Note::Intent(LocalId(20), &row("a")), Note::Flight(None)]
         {
             let mut bytes = Vec::new();
-            encode(&Note::Intent(LocalId(21), row("b")), &mut bytes);
+            encode(&Note::Intent(LocalId(21), &row("b")), &mut bytes);
             encode(&next, &mut bytes);
             let open = replay(&bytes).intent;
             assert!(open.is_none_or(|(id, _)| id == LocalId(20)));
@@ -236,7 +242,7 @@ mod tests {
     #[test]
     fn a_flipped_bit_ends_the_journal() {
         let mut bytes = Vec::new();
-        encode(&Note::Row(LocalId(20), Some(row("a"))), &mut bytes);
+        encode(&Note::Row(LocalId(20), Some(&row("a"))), &mut bytes);
         for at in 0..bytes.len() {
             let mut bad = bytes.clone();
             bad[at] ^= 1;

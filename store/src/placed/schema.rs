@@ -7,6 +7,7 @@ use redb::ReadableTable;
 
 use super::stored::{OpenPlaced, StoredTables};
 use super::{LocalId, Placed, Seen};
+use crate::encoding;
 use crate::index::cache::{Changes, Schema, TableCache, store};
 use crate::index::error::IndexError;
 use crate::name::Name;
@@ -69,14 +70,18 @@ impl Schema for RowsById {
     }
 
     fn write(tables: &mut StoredTables<'_>, changes: &Changes<'_, Self>) -> Result<(), IndexError> {
-        let encode = |row: &Placed| {
-            postcard::to_extend(row, Vec::with_capacity(ROW_BYTES))
-                .map_err(|_| IndexError::Corrupt("a row that cannot be encoded"))
-        };
-        let rows =
-            changes.iter().map(|(id, row)| Ok((id.0, row.map(|row| encode(row)).transpose()?)));
-        let rows = rows.collect::<Result<Vec<_>, IndexError>>()?;
-        store(&mut tables.rows, rows.iter().map(|(id, bytes)| (*id, bytes.as_deref())))
+        let mut bytes = Vec::with_capacity(changes.len() * ROW_BYTES);
+        let mut rows = Vec::with_capacity(changes.len());
+        for (id, row) in changes {
+            let start = bytes.len();
+            if let Some(row) = row {
+                encoding::append(&***row, &mut bytes)
+                    .map_err(|_| IndexError::Corrupt("a row that cannot be encoded"))?;
+            }
+            rows.push((id.0, row.map(|_| start..bytes.len())));
+        }
+        let rows = rows.into_iter().map(|(id, at)| (id, at.and_then(|at| bytes.get(at))));
+        store(&mut tables.rows, rows)
     }
 }
 

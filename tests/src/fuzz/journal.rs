@@ -29,14 +29,14 @@ pub(super) fn read(bytes: &[u8]) {
     assert_eq!(replay(valid), found, "what is valid says the same without the rest");
     let mut again = Vec::new();
     for (id, row) in &found.rows {
-        encode(&Note::Row(*id, row.clone()), &mut again);
+        encode(&Note::Row(*id, row.as_ref()), &mut again);
     }
     if let Some(flight) = &found.flight {
         encode(&Note::Flight(flight.clone()), &mut again);
     }
     if let Some((id, row)) = &found.intent {
         assert!(world::is_name(row.name.as_bytes()), "{row:?}");
-        encode(&Note::Intent(*id, row.clone()), &mut again);
+        encode(&Note::Intent(*id, row), &mut again);
     }
     let mut same = replay(&again);
     assert_eq!(same.valid_bytes, again.len(), "what was written can be read");
@@ -61,7 +61,12 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
     let written = |notes: &[Note]| {
         let mut bytes = vec![0];
         for note in notes {
-            encode(note, &mut bytes);
+            let note = match note {
+                Note::Row(id, row) => Note::Row(*id, row.as_ref()),
+                Note::Intent(id, row) => Note::Intent(*id, row),
+                Note::Flight(flight) => Note::Flight(flight.clone()),
+            };
+            encode(&note, &mut bytes);
         }
         bytes
     };

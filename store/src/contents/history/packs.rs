@@ -213,14 +213,14 @@ impl Packs {
             return;
         }
         let (written, name) = (self.written(), pack_name(self.last.number));
-        let buffer = std::mem::take(&mut self.buffer);
         let file = directory(history).and_then(|dir| match dir.open_ours(&name) {
             Err(FolderError::Absent(_)) => dir.create_new(&name),
             other => other,
         });
         let done = file.map_err(io::Error::other).and_then(|file| {
-            file.write_all_at(&buffer, written).inspect_err(|_| _ = file.resize(written))
+            file.write_all_at(&self.buffer, written).inspect_err(|_| _ = file.resize(written))
         });
+        self.buffer.clear();
         self.unsynced.insert(self.last.number);
         if let Err(error) = done {
             log::warn!("event=history_failed error=\"{error}\"");

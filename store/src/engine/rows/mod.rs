@@ -90,14 +90,14 @@ impl Rows {
         self.change_count += 1;
         let deprived = tables.displaced_by(id, row)?;
         let had_name = !tables.is_nameless(id)?;
-        journal::encode(&Note::Row(id, row.cloned()), &mut self.notes);
+        journal::encode(&Note::Row(id, row), &mut self.notes);
         let former = tables.put_displacing(id, row, deprived)?;
         Ok(RowChange { former, had_name, deprived })
     }
 
     /// Notes the row that a file is about to get. The note must be written before the folder changes.
     pub(super) fn note_intent(&mut self, id: LocalId, row: &Placed) {
-        journal::encode(&Note::Intent(id, row.clone()), &mut self.notes);
+        journal::encode(&Note::Intent(id, row), &mut self.notes);
     }
 
     /// Notes the proposal in flight, or that there is none. The note must be written before the proposal leaves.
