@@ -131,6 +131,10 @@ impl Dir {
             return Err(FolderError::Unstable(from.path().join(replaced)));
         }
         let failed = |errno| self.error(name, errno);
+        let names = attribute_names(&old, &old_stat).map_err(failed)?;
+        if names.is_empty() && self.stat(name)?.ids() == old_stat.ids() {
+            return Ok(Inherited::default());
+        }
         let new = self.pin(name).map_err(failed)?;
         let mut given = None;
         if staged.owner.is_none() {
@@ -139,9 +143,9 @@ impl Dir {
             given = Some(old_stat.ids()).filter(|ids| *ids != own);
         }
         let mut inherited = Inherited::default();
-        if matches!(old_stat.kind, Kind::File | Kind::Directory) {
-            let copied = copy_attributes(&new, staged, &old, &old_stat, known);
-            let copied = copied.map_err(failed)?;
+        if !names.is_empty() {
+            let old = Replaced { handle: old, stat: old_stat, names };
+            let copied = copy_attributes(&new, staged, &old, known).map_err(failed)?;
             inherited.has_users_attributes = copied.has_users;
             if copied.has_list {
                 inherited.mode = Some(new.stat().map_err(failed)?.mode);
@@ -200,20 +204,32 @@ struct CopiedAttributes {
     has_list: bool,
 }
 
+/// A file that is about to be replaced.
+#[derive(Debug)]
+struct Replaced {
+    handle: FileHandle,
+    stat: Stat,
+    /// The names of its attributes, each followed by a zero byte.
+    names: Vec<u8>,
+}
+
+/// The names of the attributes of a file or directory. Other kinds pass none on.
+fn attribute_names(entry: &FileHandle, stat: &Stat) -> std::result::Result<Vec<u8>, Errno> {
+    if !matches!(stat.kind, Kind::File | Kind::Directory) {
+        return Ok(Vec::new());
+    }
+    match entry.attributes() {
+        Err(errno) if is_unsupported(errno) => Ok(Vec::new()),
+        other => other,
+    }
+}
+
 fn copy_attributes(
     new: &FileHandle,
     staged: &Properties,
-    old: &FileHandle,
-    old_stat: &Stat,
+    Replaced { handle: old, stat: old_stat, names }: &Replaced,
     known: &Xattrs,
 ) -> std::result::Result<CopiedAttributes, Errno> {
-    let names = match old.attributes() {
-        Err(errno) if is_unsupported(errno) => return Ok(CopiedAttributes::default()),
-        other => other?,
-    };
-    if names.is_empty() {
-        return Ok(CopiedAttributes::default());
-    }
     let stat = new.stat()?;
     if stat.kind != old_stat.kind {
         return Ok(CopiedAttributes::default());

@@ -104,6 +104,7 @@ impl Engine {
                 as_made = as_made.placed_with(wanted, &self.as_held(&wanted.xattrs));
             }
             *seen = self.seen(stat, as_made.body.clone(), Some(&as_made));
+            self.lifecycle.racy.was_placed(local, &stat);
         }
         self.lifecycle.unsynced.insert(local);
         self.inbound.placed_count += 1;

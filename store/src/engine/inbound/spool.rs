@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, Weak};
 
+use twox_hash::XxHash3_64;
+
 use crate::content_id::ContentId;
 use crate::folder::{Dir, File, FolderError};
 use crate::name::Name;
@@ -23,6 +25,8 @@ const SEGMENTS_MAX: usize = 256;
 #[derive(Debug)]
 struct Extent {
     content: ContentId,
+    /// The XXH3-64 of its bytes. Their SHA-256 was verified with their entry, so this only has to show damage.
+    checksum: u64,
     segment: Arc<File>,
     offset: u64,
     len: usize,
@@ -59,7 +63,8 @@ impl Spool {
         segment.write_all_at(data, offset)?;
         let end = offset + u64::try_from(data.len()).map_err(io::Error::other)?;
         self.last = (Arc::downgrade(&segment), end);
-        self.extents.insert(id, Extent { content, segment, offset, len: data.len() });
+        let checksum = XxHash3_64::oneshot(data);
+        self.extents.insert(id, Extent { content, checksum, segment, offset, len: data.len() });
         Ok(())
     }
 
@@ -72,7 +77,7 @@ impl Spool {
         let extent = self.extents.get(&id).filter(|extent| extent.content == content)?;
         let mut data = vec![0; extent.len];
         extent.segment.read_exact_at(&mut data, extent.offset).ok()?;
-        (ContentId::of(&data) == content).then_some(data)
+        (XxHash3_64::oneshot(&data) == extent.checksum).then_some(data)
     }
 
     pub(super) fn remove(&mut self, id: FileId) {

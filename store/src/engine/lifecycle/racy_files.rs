@@ -26,13 +26,19 @@ pub(in crate::engine) struct ExplainedChanges {
 }
 
 impl ExplainedChanges {
-    /// Notes a file, unless a write in the same tick could leave no trace, or ticks last a second or more.
+    /// Notes a file, unless a write in the same tick could leave no trace.
     pub(in crate::engine) fn insert(&mut self, id: LocalId, stat: &Stat) {
-        if stat.mtime != stat.ctime && stat.ctime.nanos != 0 {
+        if shows_next_write(stat) {
             self.rows.truncate(EXPLAINED_MAX - 1);
             self.rows.push_front((id, stat.ctime));
         }
     }
+}
+
+/// Whether a write within the tick of a file's last change would alter its modification time. That is not certain if
+/// ticks last a second or more.
+fn shows_next_write(stat: &Stat) -> bool {
+    stat.mtime != stat.ctime && stat.ctime.nanos != 0
 }
 
 /// Files that the first scan reads again.
@@ -52,6 +58,14 @@ impl RacyFiles {
             && seen.stat.kind == Kind::File
             && seen.body.is_some()
             && !self.done.contains(&id)
+    }
+
+    /// This run has written a file, which has this `stat` now. A node that catches up would otherwise read back all that
+    /// it places ahead of its first scan.
+    pub(in crate::engine) fn was_placed(&mut self, id: LocalId, stat: &Stat) {
+        if shows_next_write(stat) {
+            self.was_read(id);
+        }
     }
 
     /// This run has read a file, so it is not read again.

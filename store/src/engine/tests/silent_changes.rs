@@ -105,3 +105,21 @@ fn a_time_that_lies_hides_no_edit() {
     }
     fleet.assert_same();
 }
+
+#[test]
+fn a_file_that_is_placed_ahead_of_the_first_scan_is_not_read_back() {
+    let mut fleet = Fleet::new(2);
+    fleet.stop(1);
+    for name in ["kept", "edited"] {
+        share(&mut fleet, 0, name, "one");
+    }
+    fleet.let_the_clock_tick(0);
+    fleet.start(1);
+    while fleet.deliver(1) {}
+    assert_eq!(fleet.hosts[1].read("edited"), "one");
+    fleet.hosts[1].write("edited", "two");
+    fleet.walk(1);
+    assert_eq!(fleet.asked(1), [WatchRequest::Examine(rel("edited"))]);
+    fleet.converge();
+    assert_eq!(fleet.hosts[0].read("edited"), "two");
+}
