@@ -197,7 +197,8 @@ impl Engine {
 }
 
 fn remove_orphan(dir: &Dir, name: &Name) {
-    if let Some(database) = dir.database_beside(name)
+    if dir.look(name).may_exist()
+        && let Some(database) = dir.database_beside(name)
         && dir.look(&database) == Found::Absent
         && dir.unlink(name).is_ok()
     {

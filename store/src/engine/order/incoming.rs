@@ -279,18 +279,20 @@ impl Engine {
         &self,
         id: FileId,
     ) -> Result<Option<FileId>, Fatal> {
-        if self.index.record(id)?.is_none() {
+        let Some(Record { parent, .. }) = self.index.record(id)? else {
             let Some(row) = self.row_of(id)? else { return Ok(None) };
             let Some(repository) = self.repository_of_row(row)? else { return Ok(None) };
             return self.file_of(repository);
-        }
-        let mut found = None;
-        for at in self.files_above(id)? {
-            let is_named_so = self.index.record(at)?.is_some_and(|record| is_git(&record.name));
-            if is_named_so || self.index.is_repository(at)? {
-                found = Some(at);
+        };
+        self.order.repositories.around(parent, self.index.position(), || {
+            let mut found = None;
+            for at in self.files_above(id)? {
+                let is_named_so = self.index.record(at)?.is_some_and(|record| is_git(&record.name));
+                if is_named_so || self.index.is_repository(at)? {
+                    found = Some(at);
+                }
             }
-        }
-        Ok(found)
+            Ok(found)
+        })
     }
 }

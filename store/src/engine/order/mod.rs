@@ -25,6 +25,7 @@ mod lane;
 mod links;
 mod outgoing;
 pub(super) mod renames;
+mod repository_cache;
 pub(super) mod services;
 mod strict_queue;
 mod vacated_names;
@@ -35,6 +36,7 @@ use pickbox_raft::core::ids::Index as LogIndex;
 
 use self::lane::Lane;
 use self::outgoing::LastWrite;
+use self::repository_cache::RepositoryCache;
 use self::services::ServiceWork;
 use self::strict_queue::StrictQueue;
 use crate::name::Name;
@@ -62,6 +64,7 @@ pub(in crate::engine) struct Order {
     /// For each zone, the last strict change other than a deletion that was queued behind large files, and when.
     last_edit: BTreeMap<Zone, (LocalId, u64)>,
     strict: StrictQueue,
+    repositories: RepositoryCache,
     /// Since when files wait for earlier changes.
     held_up: BTreeMap<FileId, u64>,
     /// Since when rows of the outbox wait for earlier renames.
