@@ -274,7 +274,9 @@ impl Engine {
     /// before their turn, and be read again.
     fn is_next_batch_full(&self) -> bool {
         let Outbound { data, sent_ms, pace, .. } = &self.outbound;
-        (self.pending.in_flight_count() > 0 || pace.waits(self.clock.now_ms))
+        // The change of a service goes between two batches, so it must not wait behind other sightings.
+        let is_paced = pace.waits(self.clock.now_ms) && self.order.services.zones().is_empty();
+        (self.pending.in_flight_count() > 0 || is_paced)
             && !self.cuts.is_pausing()
             && !self.order.services.is_focus_exclusive()
             && self.clock.now_ms < sent_ms + BATCH_WAIT_MS
