@@ -286,10 +286,13 @@ test-kernel: $(BUILT) ## run the short cluster test on Debian's kernel (6.1 on D
 	tests/system/kernel $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))kernel $(T)
 
 ##@ Benchmarks
-.PHONY: bench bench-busy bench-catch-up bench-copies bench-costly bench-cuts bench-growth bench-hooks bench-mirrors bench-nodes bench-past bench-scan bench-transfers
+.PHONY: bench bench-bursts bench-busy bench-catch-up bench-copies bench-costly bench-cuts bench-growth bench-hooks bench-mirrors bench-nodes bench-past bench-scan bench-transfers
 
 bench: build ## run the benchmarks, some minutes; every bench target but bench-cuts takes AGAINST=COMMIT ROUNDS=3
 	$(BENCH)
+
+bench-bursts: build ## measure many small files, also while another node edits once a second (FILES=10000); FILES=100000 ROUNDS=1 needs 8 GB
+	$(BENCH) bursts
 
 bench-busy: build ## measure the bytes that busy files write, and an edit beside a copy (ONLY=database,log,image,edit,journal); needs root and 8 GB
 	scripts/setup sqlite3 mkfs.ext4 mkfs.xfs losetup

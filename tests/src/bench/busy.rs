@@ -10,12 +10,10 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use pickbox_raft::clock;
-
+use super::bursts::Editor;
 use super::copies::{copy_at_once, files_below, release_space, tree};
 use super::figures::{Row, Sample, number};
-use super::floor::EDIT_BYTES;
-use super::work::{PACE, await_soon, file_content, write_burst};
+use super::work::{PACE, file_content, new_file, write_burst};
 use super::{floor, start};
 use crate::cluster::{Cluster, MirrorProcess, SmallDisk};
 use crate::sqlite_transactions::SqliteShell;
@@ -56,7 +54,7 @@ pub fn busy(directory: &Path, only: &str, rounds: usize, mut say: impl FnMut(&st
         let (root, what) = (directory.join("journal"), "3000 files of 100 KiB, with a journal");
         let _disk = SmallDisk::formatted(&root, 4_096, EXT4).direct();
         write_burst(&root.join("source"), 3_000, 100 * 1_024);
-        rows.extend(tree(what, &root, rounds, "<= 1.6 x floor"));
+        rows.extend(tree(what, &root, rounds, "<= 1.8 x floor", Editor::None));
     }
     rows
 }
@@ -196,9 +194,5 @@ fn edits_beside_a_copy(directory: &Path, rounds: usize) -> [Row; 2] {
 
 fn edit(cluster: &Cluster, editor: usize, name: &str) -> Duration {
     std::thread::sleep(PACE);
-    let begun = clock::now();
-    cluster.write(editor, name, file_content(name.len(), EDIT_BYTES));
-    let has_arrived = || (0..3).all(|node| cluster.path(node, name).exists());
-    await_soon(cluster, begun, "an edit does not arrive", has_arrived);
-    begun.elapsed()
+    new_file(cluster, editor, name)
 }

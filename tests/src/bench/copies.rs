@@ -15,6 +15,7 @@ use pickbox_raft::clock;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::hasher::Hasher;
 
+use super::bursts::Editor;
 use super::figures::{Row, Sample, number};
 use super::floor::sync;
 use super::start;
@@ -32,13 +33,13 @@ pub fn copies(
 ) -> Vec<Row> {
     let mut rows = Vec::new();
     for (count, kib, target) in
-        [(3_000 * scale, 100, "<= 1.6 x floor"), (300 * scale, 2_048, "<= 1.4 x floor")]
+        [(3_000 * scale, 100, "<= 1.8 x floor"), (300 * scale, 2_048, "<= 1.4 x floor")]
     {
         let (what, root) =
             (format!("{count} files of {kib} KiB"), directory.join(format!("copies{kib}")));
         say(&what);
         write_burst(&root.join("source"), count, kib * 1_024);
-        rows.extend(tree(&what, &root, rounds, target));
+        rows.extend(tree(&what, &root, rounds, target, Editor::None));
         release_space(&root);
     }
     let (what, root) = (format!("{scale} x /usr/include"), directory.join("include"));
@@ -51,7 +52,7 @@ pub fn copies(
             &[root.join(format!("source/{copy}"))],
         );
     }
-    rows.extend(tree(&what, &root, rounds, "<= 2.2 x floor"));
+    rows.extend(tree(&what, &root, rounds, "<= 1.8 x floor", Editor::None));
     if scale == 1 && Command::new("rsync").arg("--version").output().is_ok() {
         let rsync = |round| three_copies(&["rsync", "-a"], &root, &format!("rsync{round}"));
         let taken = Sample::new((0..rounds).map(rsync).collect()).percentile(50);
@@ -66,28 +67,37 @@ pub fn copies(
     rows
 }
 
-/// Copies the tree `source` in `root`.
-pub(super) fn tree(what: &str, root: &Path, rounds: usize, target: &'static str) -> [Row; 3] {
+/// Copies the tree `source` in `root`, while `editor` works on another node.
+pub(super) fn tree(
+    what: &str,
+    root: &Path,
+    rounds: usize,
+    target: &'static str,
+    editor: Editor,
+) -> Vec<Row> {
     let source = root.join("source");
     let files = files_below(&source);
     let (mut floors, mut times, mut cpu, mut peak) = (Vec::new(), Vec::new(), 0.0, String::new());
+    let mut edits = Vec::new();
     for round in 0..rounds {
         floors.push(three_copies(&["cp", "-a"], root, &format!("floor{round}")));
         release_space(&root.join(format!("floor{round}")));
         let mut cluster = start(root, &format!("nodes{round}"), 3);
         let writer = (cluster.leader() + 1) % 3;
         sync(root);
-        let (begun, cpu_before) = (clock::now(), cpu_us(&cluster));
-        copy_at_once(&["cp", "-a"], &source, &[cluster.path(writer, "tree")]);
-        for node in [(writer + 1) % 3, (writer + 2) % 3] {
-            for file in &files {
-                // Files appear whole.
-                let path = cluster.path(node, "tree").join(file);
-                cluster.await_that("the tree is everywhere", |_| path.exists());
+        edits.extend(editor.accompany(&cluster, (writer + 1) % 3, || {
+            let (begun, cpu_before) = (clock::now(), cpu_us(&cluster));
+            copy_at_once(&["cp", "-a"], &source, &[cluster.path(writer, "tree")]);
+            for node in [(writer + 1) % 3, (writer + 2) % 3] {
+                for file in &files {
+                    // Files appear whole.
+                    let path = cluster.path(node, "tree").join(file);
+                    cluster.await_that("the tree is everywhere", |_| path.exists());
+                }
             }
-        }
-        times.push(begun.elapsed());
-        cpu += (cpu_us(&cluster) - cpu_before) / number(files.len() * rounds);
+            times.push(begun.elapsed());
+            cpu += (cpu_us(&cluster) - cpu_before) / number(files.len() * rounds);
+        }));
         peak = memory(&cluster, "VmHWM");
         cluster.await_converged();
         (0..3).for_each(|node| cluster.kill(node));
@@ -95,7 +105,7 @@ pub(super) fn tree(what: &str, root: &Path, rounds: usize, target: &'static str)
         std::mem::forget(cluster);
         release_space(&root.join(format!("nodes{round}")));
     }
-    [
+    let mut rows = vec![
         Row::times(
             what,
             Sample::new(times).percentile(50),
@@ -104,7 +114,9 @@ pub(super) fn tree(what: &str, root: &Path, rounds: usize, target: &'static str)
         ),
         Row::plain(&format!("{what}: CPU time a file, all nodes"), format!("{cpu:.0} us"), "-"),
         Row::plain(&format!("{what}: memory at most, largest node"), peak, "-"),
-    ]
+    ];
+    rows.extend(Editor::rows(what, edits));
+    rows
 }
 
 fn three_copies(program: &[&str], root: &Path, name: &str) -> Duration {

@@ -20,6 +20,7 @@
 
 mod against;
 mod beside_lsyncd;
+mod bursts;
 mod busy;
 mod catch_up;
 mod copies;
@@ -46,6 +47,7 @@ use std::path::Path;
 
 use crate::cluster::{Cluster, Place, env_number};
 pub use against::comparison;
+pub use bursts::bursts;
 pub use busy::busy;
 pub use catch_up::catch_up;
 pub use copies::copies;

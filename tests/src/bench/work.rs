@@ -112,6 +112,15 @@ pub(super) fn edit(cluster: &Cluster, number: usize, content: Option<&[u8]>) -> 
     begun.elapsed()
 }
 
+/// From before a new small file is written on a node until all nodes have it.
+pub(super) fn new_file(cluster: &Cluster, writer: usize, name: &str) -> Duration {
+    let begun = clock::now();
+    cluster.write(writer, name, file_content(name.len(), EDIT_BYTES));
+    let has_arrived = || (0..cluster.count()).all(|node| cluster.path(node, name).exists());
+    await_soon(cluster, begun, "an edit does not arrive", has_arrived);
+    begun.elapsed()
+}
+
 /// Waits for the end of something that is being timed.
 pub(super) fn await_soon(
     cluster: &Cluster,

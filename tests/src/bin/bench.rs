@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 use std::{env, fs, io};
 
 use pickbox_tests::bench::{
-    Parts, Plan, Row, ScanPlan, busy, catch_up, comparison, copies, costly, growth, hooks,
+    Parts, Plan, Row, ScanPlan, bursts, busy, catch_up, comparison, copies, costly, growth, hooks,
     many_nodes, mirrors, past, run, scan, table, transfers,
 };
 use pickbox_tests::cluster::env_number;
@@ -42,11 +42,15 @@ fn measure(directory: &Path) -> Vec<Row> {
             if plan.parts == Parts::All && env::var_os(TURN).is_none() {
                 say("hooks");
                 rows.extend(hooks(directory, plan.edit_count.min(60)));
+                rows.extend(bursts(directory, plan.file_count, 3, say));
                 rows.extend(copies(directory, 1, 3, say));
                 rows.extend(costly(directory, say));
                 rows.extend(busy(directory, "", 3, say));
             }
             rows
+        }
+        Some("bursts") => {
+            bursts(directory, env_number("FILES", 10_000), env_number("ROUNDS", 3), say)
         }
         Some("copies") => copies(directory, env_number("SCALE", 1), env_number("ROUNDS", 3), say),
         Some("busy") => {
@@ -71,7 +75,7 @@ fn measure(directory: &Path) -> Vec<Row> {
         Some("transfers") => transfers(directory, env_number("BIG_MIB", 1024), say),
         Some(other) => {
             eprintln!(
-                "bench: '{other}' is not known: pass nothing, scan, busy, catch-up, copies, costly, growth, hooks, mirrors, nodes, past or transfers"
+                "bench: '{other}' is not known: pass nothing, scan, bursts, busy, catch-up, copies, costly, growth, hooks, mirrors, nodes, past or transfers"
             );
             std::process::exit(2);
         }

@@ -27,7 +27,7 @@ const CALLS_MAX: [(&str, u64); 7] = [
 /// change of permissions, read and kept. Its size is that of an SQLite database, so its header is read first.
 const REPLACING_CALLS_MAX: [(&str, u64); 7] = [
     ("renameat2", 31),
-    ("openat2", 79),
+    ("openat2", 69),
     ("pwrite64", 38),
     ("pread64", 29),
     ("fchownat", 1),
@@ -110,6 +110,9 @@ fn a_file_of_a_burst_takes_few_calls_messages_and_bytes() {
     let temp = tempfile::Builder::new().prefix("pickbox-test-").tempdir().unwrap();
     let (cluster, traces) = traced(temp.path(), 2);
     assert_burst_costs(&cluster, &traces, 0, CALLS_MAX);
+    // The watcher asks the open file. Only the engine goes by a path in /proc.
+    let by_path = calls(&traces, "listxattr");
+    assert!(by_path <= FILES / 2, "the attributes of {by_path} new files were read by path");
     assert_burst_costs(&cluster, &traces, FILES, REPLACING_CALLS_MAX);
 }
 
@@ -119,12 +122,14 @@ fn assert_burst_costs(cluster: &Cluster, traces: &Path, seed: u64, calls_max: [(
     assert!(cluster.ask(0, "PAUSE").unwrap().starts_with("OK"));
     let keys = ["log_last", "wal_bytes", "bytes_sent"];
     let before = keys.map(|key| counter(cluster, key));
-    let looks = calls(traces, "listxattr");
     let content = |number| noise(seed + number, usize::try_from(FILE_BYTES).unwrap());
     for number in 0..FILES {
         cluster.write(0, &format!("f{number}"), content(number));
     }
-    cluster.await_that("all files are seen", |_| calls(traces, "listxattr") >= looks + FILES);
+    cluster.await_that("all files are seen", |it| {
+        let pending = it.status(0).map(|status| status.pending_parts);
+        pending.is_some_and(|it| it.undecided >= FILES && it.dirty == 0 && it.unread_bytes == 0)
+    });
     let calls_before = calls_max.map(|(call, _)| calls(traces, call));
     assert!(cluster.ask(0, "RESUME").unwrap().starts_with("OK"));
     cluster.await_that("the last file is placed", |it| {
