@@ -132,7 +132,8 @@ impl Dir {
         }
         let failed = |errno| self.error(name, errno);
         let names = attribute_names(&old, &old_stat).map_err(failed)?;
-        if names.is_empty() && self.stat(name)?.ids() == old_stat.ids() {
+        if names.is_empty() && (staged.owner.is_some() || self.stat(name)?.ids() == old_stat.ids())
+        {
             return Ok(Inherited::default());
         }
         let new = self.pin(name).map_err(failed)?;

@@ -39,18 +39,21 @@ impl Editor {
         if self != Self::None {
             new_file(cluster, node, "edit");
         }
+        if self != Self::EverySecond {
+            copy();
+            return Vec::new();
+        }
         let (copying, ended) = channel::<()>();
         let edit = move || {
             let mut edits = Vec::new();
-            while self == Self::EverySecond {
+            loop {
                 due += EDIT_EVERY;
                 let pause = due.saturating_duration_since(clock::now());
                 if ended.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
-                    break;
+                    return edits;
                 }
                 edits.push(new_file(cluster, node, &format!("edit{}", edits.len())));
             }
-            edits
         };
         std::thread::scope(|scope| {
             let editor = scope.spawn(edit);
