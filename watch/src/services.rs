@@ -37,7 +37,10 @@ impl ServiceFlush {
         watcher.dirty.hurry_deletes(now);
         if self.awaited.is_none() && self.is_listed(watcher, now) && asks == Asks::Done {
             watcher.dirty.hurry_all(now);
-            let marks = watcher.marks_at(&self.directory).map(|mark| mark.id).collect();
+            let mut marks: Vec<_> = watcher.marks_at(&self.directory).map(|mark| mark.id).collect();
+            // A mark can be owed again, so the order decides when the flush ends. That of a hash map would differ
+            // between two runs of a seed. The oldest is awaited first.
+            marks.sort_unstable_by(|a, b| b.cmp(a));
             self.awaited = Some((watcher.dirty.next_id(), marks));
         }
         let Some((noted, marks)) = &mut self.awaited else { return false };
