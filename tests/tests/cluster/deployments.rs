@@ -1,9 +1,13 @@
 //! Deployments with real daemons: the watcher's events decide what the engine's own tests have to assume.
 
 use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
+use pickbox_store::directory_time::stands_for;
+use pickbox_store::time::Time;
 use pickbox_tests::cluster::Cluster;
 
 /// Stops a thread when the test ends, also if it fails.
@@ -18,6 +22,11 @@ impl Drop for StopOnDrop<'_> {
 fn settle(cluster: &Cluster) {
     cluster.assert_prints(0, &["flush"], 0, &[]);
     cluster.assert_prints(0, &["wait", "--all"], 0, &[]);
+}
+
+fn mtime(path: &Path) -> Option<Time> {
+    let metadata = path.metadata().ok()?;
+    Some(Time { secs: metadata.mtime(), nanos: metadata.mtime_nsec().try_into().ok()? })
 }
 
 /// The second rename comes only when the other host has filled the gap.
@@ -67,13 +76,19 @@ fn releases_have_the_same_times_on_a_host_that_joins() {
     let long_ago = SystemTime::UNIX_EPOCH + Duration::from_secs(1_000);
     File::open(cluster.path(0, "3")).unwrap().set_modified(long_ago).unwrap();
     cluster.write(0, "1/app.js", "edited in place");
-    let times = |cluster: &Cluster, node| {
-        releases.map(|it| cluster.path(node, it).metadata().and_then(|it| it.modified()).ok())
+    let times =
+        |cluster: &Cluster, node| releases.map(|release| mtime(&cluster.path(node, release)));
+    let expected = times(&cluster, 0).map(Option::unwrap);
+    // A host that creates a directory within the clock tick of the original has shown that time without the file. It
+    // then moves the time on by a step.
+    let are_expected = |times: [Option<Time>; 3]| {
+        let mut pairs = times.into_iter().zip(expected);
+        pairs.all(|(shown, agreed)| shown.is_some_and(|shown| stands_for(shown, agreed)))
     };
-    let expected = times(&cluster, 0);
     settle(&cluster);
-    assert_eq!(times(&cluster, 1), expected, "`flush` and `wait` cover the times");
+    let shown = times(&cluster, 1);
+    assert!(are_expected(shown), "`flush` and `wait` cover the times: {shown:?}, {expected:?}");
     let late = cluster.add_node();
-    cluster.await_that("the new host has the times", |cluster| times(cluster, late) == expected);
-    assert_eq!(times(&cluster, 0), expected);
+    cluster.await_that("the new host has the times", |cluster| are_expected(times(cluster, late)));
+    assert_eq!(times(&cluster, 0), expected.map(Some));
 }
