@@ -129,7 +129,9 @@ impl Daemon {
         }
         command.arg("--data-dir").arg(&self.folder).arg("--state-dir").arg(&self.state);
         command.args(&self.entry);
-        if let Ok(level) = std::env::var("LOG_LEVEL") {
+        if let Ok(level) = std::env::var("LOG_LEVEL")
+            && !self.entry.iter().any(|flag| flag.starts_with("--log-level"))
+        {
             command.args(["--log-level", &level]);
         }
         command

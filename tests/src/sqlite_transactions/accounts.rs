@@ -7,14 +7,16 @@ use super::SqliteShell;
 const ACCOUNTS: u64 = 1_000;
 const FIRST_BALANCE: u64 = 1_000;
 
-/// The statements that make the tables.
-pub(super) fn tables() -> String {
+/// The statements that make the tables. Each account takes `ballast` more bytes, so that the balances are spread over
+/// the whole file.
+pub(super) fn tables(ballast: u64) -> String {
     format!(
         "begin; create table progress as select 0 transfers; \
-         create table accounts(id integer primary key, balance, note); \
+         create table accounts(id integer primary key, balance, note, ballast); \
          create index by_balance on accounts(balance); \
          with recursive c(id) as (select 0 union all select id + 1 from c limit {ACCOUNTS}) \
-         insert into accounts select id, {FIRST_BALANCE}, randomblob(400) from c; commit;"
+         insert into accounts select id, {FIRST_BALANCE}, randomblob(400), \
+         randomblob({ballast}) from c; commit;"
     )
 }
 

@@ -1,8 +1,10 @@
-//! One database through a day that a seed draws: its modes, its readers, the moves and deaths of its writer, restores,
+//! One database through a day that a seed draws: its size and modes, its readers, the moves and deaths of its writer, restores,
 //! hosts that join, a mirror, and killed daemons. The seed fixes the steps, not their timing.
 //!
 //! After a successful `flush` and `wait`, a new connection on each host must find every transfer, and so must those that
 //! stay open. No commit and no query may fail. At the end, every file that looks like a database must be sound.
+
+mod in_place;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -27,6 +29,10 @@ const DATABASE: &str = "bank/app.db";
 const JOURNAL_MODES: [&str; 6] = ["delete", "truncate", "persist", "wal", "wal", "wal"];
 const MEMBERS: usize = 3;
 const READERS_MAX: usize = 5;
+/// Bytes for each account that make a database large enough to be read in place.
+const BALLAST: u64 = 5_000;
+/// The daemons say how they read a database only at this level.
+const LOG_LEVEL: &str = "--log-level=debug";
 
 /// How often each thing was drawn or found.
 pub type Tally = BTreeMap<String, u64>;
@@ -44,12 +50,13 @@ enum Step {
     Join,
     KillDaemon,
     WriteOnMirror,
+    RaceFlush,
 }
 
-const STEPS: [Step; 18] = {
+const STEPS: [Step; 21] = {
     use Step::{
-        ChangeReader, Check, FailOver, Join, KillDaemon, KillWriter, Migrate, MoveWriter, Restore,
-        Transfer, WriteOnMirror,
+        ChangeReader, Check, FailOver, Join, KillDaemon, KillWriter, Migrate, MoveWriter,
+        RaceFlush, Restore, Transfer, WriteOnMirror,
     };
     [
         Transfer,
@@ -70,6 +77,9 @@ const STEPS: [Step; 18] = {
         KillDaemon,
         KillDaemon,
         WriteOnMirror,
+        RaceFlush,
+        RaceFlush,
+        RaceFlush,
     ]
 };
 
@@ -83,6 +93,8 @@ struct Bank<'a> {
     journal_mode: &'static str,
     /// Whether the writer has `locking_mode=EXCLUSIVE`, so that nobody can read on its host.
     is_exclusive: bool,
+    /// Whether the database has [`BALLAST`].
+    is_large: bool,
     /// The writer's host.
     home: usize,
     transfers: u64,
@@ -135,10 +147,12 @@ impl<'a> Bank<'a> {
             random.per_mille(200),
             if random.per_mille(300) { 1 } else { MEMBERS - random.below(2) },
         );
-        let cluster = Cluster::start(members);
+        let is_large = seed.is_multiple_of(2);
+        let cluster = Cluster::start_with(members, &[LOG_LEVEL]);
         fs::create_dir(cluster.path(0, DIRECTORY)).expect("a directory");
+        let tables = tables(if is_large { BALLAST } else { 0 });
         let layout =
-            format!("pragma page_size={page_bytes}; pragma auto_vacuum={vacuum}; {}", tables());
+            format!("pragma page_size={page_bytes}; pragma auto_vacuum={vacuum}; {tables}");
         // Every version has the tables.
         let new = cluster.root().join("new.db");
         assert_eq!(SqliteShell::open(&new).run(&layout), "");
@@ -151,13 +165,14 @@ impl<'a> Bank<'a> {
             random,
             journal_mode,
             is_exclusive,
+            is_large,
             home: 0,
             transfers: 0,
             checked: None,
             findings: Arc::default(),
             tally,
             story: vec![format!(
-                "seed {seed}: {journal_mode}, exclusive: {is_exclusive}, {layout:.50}"
+                "seed {seed}: {journal_mode}, exclusive: {is_exclusive}, large: {is_large}, {layout:.50}"
             )],
         };
         bank.count(&format!(
@@ -199,6 +214,7 @@ impl<'a> Bank<'a> {
             Step::Join => self.join()?,
             Step::KillDaemon => self.kill_daemon(),
             Step::WriteOnMirror => self.write_on_mirror()?,
+            Step::RaceFlush => self.race_flush()?,
         }
         Some(())
     }
@@ -243,12 +259,20 @@ impl<'a> Bank<'a> {
         assert_eq!(writer.run(statements), "", "{}", self.cluster.describe());
     }
 
+    fn commit(&mut self, count: u64) {
+        self.write(&transfers(self.transfers..self.transfers + count));
+        self.transfers += count;
+    }
+
+    fn checkpoint(&mut self) {
+        self.write(".output /dev/null\npragma wal_checkpoint(passive);\n.output");
+    }
+
     fn transfer(&mut self) {
-        let end = self.transfers + self.random.between(1, 40);
-        self.write(&transfers(self.transfers..end));
-        self.transfers = end;
+        let count = self.random.between(1, 40);
+        self.commit(count);
         if self.random.per_mille(200) {
-            self.write(".output /dev/null\npragma wal_checkpoint(passive);\n.output");
+            self.checkpoint();
         }
         // Versions are taken and placed while the next steps run.
         std::thread::sleep(Duration::from_millis(self.random.between(0, 1_200)));
@@ -307,7 +331,9 @@ impl<'a> Bank<'a> {
     }
 
     fn join(&mut self) -> Option<()> {
-        (self.cluster.count() < MEMBERS).then(|| self.cluster.add_node())?;
+        let node = (self.cluster.count() < MEMBERS).then(|| self.cluster.prepare_node())?;
+        self.cluster.daemon_mut(node).entry.push(LOG_LEVEL.to_owned());
+        self.cluster.daemon_mut(node).start();
         self.cluster.await_members();
         self.check();
         Some(())
@@ -473,9 +499,11 @@ impl<'a> Bank<'a> {
     }
 
     fn close(mut self) {
+        self.race_flush();
         self.writer = None;
         self.check();
         self.readers.clear();
+        self.count_reads_in_place();
         let failures = self.findings.failures.lock().expect("no reader panics").clone();
         assert!(failures.is_empty(), "{failures:#?}");
         assert_eq!(

@@ -53,7 +53,7 @@ fn locked<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 impl Ledger {
     fn create(cluster: &Cluster, mode: &'static str) -> Self {
         let name = format!("bank-{mode}.db");
-        let script = format!("pragma journal_mode={mode}; {}", tables());
+        let script = format!("pragma journal_mode={mode}; {}", tables(0));
         let answer = SqliteShell::open(&cluster.path(0, &name)).run(&script);
         assert_eq!(answer, mode);
         let read = (0..cluster.count()).map(|_| AtomicU64::new(0)).collect();

@@ -87,6 +87,7 @@ impl ContentWorker {
         copy: DatabaseCopy,
     ) -> Result<Option<Done>, CopyFailure> {
         let live = copy.into_version()?;
+        log::debug!("event=database_read in_place={} bytes={}", live.is_view(), live.size());
         if live.size() > INLINE_BYTES_MAX {
             self.database_offers.insert(ticket);
             return Ok(Some(self.serve_offer(ticket, live)));

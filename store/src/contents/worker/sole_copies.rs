@@ -33,6 +33,7 @@ impl SoleCopies {
 impl ContentWorker {
     /// Notes that the copy of a database is a version. `is_shared` says that another node holds it.
     pub(super) fn database_is_held(&mut self, file: LiveFile, content: ContentId, is_shared: bool) {
+        log::debug!("event=database_held in_place={} content={content}", file.is_view());
         let Ok(stat) = file.look() else { return };
         if is_shared {
             self.sole_copies.0.remove(&stat.ino);

@@ -86,7 +86,8 @@ fn bank_transfers_survive_readers_and_kills() {
     }
 }
 
-/// The other part of `make bank`. These seeds draw a rollback journal and WAL mode, each with a mirror.
+/// The other part of `make bank`. These seeds draw a rollback journal and WAL mode, each with a mirror. The second
+/// database is large.
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn drawn_readers_moves_and_faults_harm_no_database() {
@@ -98,6 +99,7 @@ fn drawn_readers_moves_and_faults_harm_no_database() {
         sqlite_transactions::drawn::run(seed, 10, &mut tally);
     }
     assert!(tally["queries"] > 0 && tally["kept versions"] > 0, "{tally:?}");
+    assert!(tally["reads in place that became a version"] > 0, "{tally:?}");
 }
 
 /// The rows of the table `t` in a sound database.
