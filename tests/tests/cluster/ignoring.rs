@@ -181,3 +181,29 @@ fn what_is_ignored_stays_where_it_is() {
     cluster.await_content("build/out", "mine");
     cluster.await_converged();
 }
+
+/// The other hosts get the rule before they have written the file to their folders, so none of them ever does.
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn the_last_version_of_an_ignored_file_survives_its_host() {
+    let mut cluster = Cluster::start(3);
+    let content = "0123456789".repeat(7_500);
+    for node in [1, 2] {
+        cluster.assert_prints(node, &["pause"], 0, &[]);
+    }
+    cluster.write(0, "report", &content);
+    let (index, code) = cluster.pickbox(0, &["flush"]);
+    assert_eq!(code, Some(0), "{index}");
+    cluster.write(0, IGNORE_FILE, "/report\n");
+    cluster.assert_prints(0, &["flush"], 0, &[]);
+    cluster.kill(0);
+    for node in [1, 2] {
+        cluster.assert_prints(node, &["resume"], 0, &[]);
+    }
+    cluster.await_content(IGNORE_FILE, "/report\n");
+    for node in [1, 2] {
+        assert_eq!(cluster.read(node, "report"), None);
+        let (bytes, code) = cluster.pickbox(node, &["cat", &format!("report@{}", index.trim())]);
+        assert!(code == Some(0) && bytes == content, "{bytes:.200}");
+    }
+}
