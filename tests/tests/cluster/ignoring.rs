@@ -203,7 +203,7 @@ fn the_last_version_of_an_ignored_file_survives_its_host() {
     cluster.await_content(IGNORE_FILE, "/report\n");
     for node in [1, 2] {
         assert_eq!(cluster.read(node, "report"), None);
-        let (bytes, code) = cluster.pickbox(node, &["cat", &format!("report@{}", index.trim())]);
+        let (bytes, code) = cluster.pickbox(node, &["cat", "report", "--as-of", index.trim()]);
         assert!(code == Some(0) && bytes == content, "{bytes:.200}");
     }
 }
