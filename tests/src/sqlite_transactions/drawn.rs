@@ -380,6 +380,10 @@ impl<'a> Bank<'a> {
         self.cluster.await_that("open connections see the last transfer", is_seen);
         // A node that is alone keeps no former versions.
         if self.cluster.count() > 1 && (self.checked.is_none() || self.random.per_mille(400)) {
+            if self.is_large {
+                // The races make so many versions that the history gives some up.
+                self.insist(self.home, &["snapshot", "create", &format!("checked-{index}")]);
+            }
             self.checked = Some((index, self.transfers));
         }
     }
