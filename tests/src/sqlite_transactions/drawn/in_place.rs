@@ -66,14 +66,12 @@ impl Bank<'_> {
 
     fn commit_until_read_in_place(&mut self) {
         let before = self.logged(HELD);
-        for _ in 0..QUIET_VERSIONS_MAX {
+        let is_read_in_place = (0..QUIET_VERSIONS_MAX).any(|_| {
             self.commit(1);
             self.flush();
-            if self.logged(HELD) > before {
-                return;
-            }
-        }
-        panic!("no version is read in place\n{}", self.cluster.describe());
+            self.logged(HELD) > before
+        });
+        assert!(is_read_in_place, "no version is read in place\n{}", self.cluster.describe());
     }
 
     fn logged(&self, line: &str) -> u64 {
