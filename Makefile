@@ -291,7 +291,7 @@ test-kernel: $(BUILT) ## run the short cluster test on Debian's kernel (6.1 on D
 bench: build ## run the benchmarks, some minutes; every bench target but bench-cuts takes AGAINST=COMMIT ROUNDS=3
 	$(BENCH)
 
-bench-bursts: build ## measure many small files, also while another node edits once a second (FILES=10000); FILES=100000 ROUNDS=1 needs 8 GB and 15 minutes
+bench-bursts: build ## measure many small files, also while another node edits once a second (FILES=10000); FILES=100000 takes over 10 minutes
 	$(BENCH) bursts
 
 bench-busy: build ## measure the bytes that busy files write, and an edit beside a copy (ONLY=database,log,image,edit,journal); needs root and 8 GB
