@@ -1,6 +1,7 @@
 //! The rule `writer`: only one node's changes count, and those of the others are kept aside.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 
 use pickbox_tests::cluster::{Cluster, differences};
@@ -44,9 +45,15 @@ fn each_kind_of_change_on_another_host_is_taken_back_and_reported() {
         let at = |name: &str| cluster.path(1, "apps/site").join(name);
         fs::write(at("edited"), "mine").unwrap();
         fs::write(at("large"), &large).unwrap();
-        fs::create_dir_all(at("new/deep")).unwrap();
-        // The directory may be taken back before the file is in it.
-        let has_large = fs::write(at("new/deep/large"), &large).is_ok();
+        fs::create_dir(at("new")).unwrap();
+        // A running daemon may take back either directory before anything is in it.
+        let written =
+            fs::create_dir(at("new/deep")).and_then(|()| fs::write(at("new/deep/large"), &large));
+        let has_large = match written {
+            Ok(()) => true,
+            Err(error) if is_running && error.kind() == ErrorKind::NotFound => false,
+            Err(error) => panic!("{error}"),
+        };
         fs::remove_file(at("deleted")).unwrap();
         fs::rename(at("renamed"), at("other")).unwrap();
         fs::set_permissions(at("mode"), fs::Permissions::from_mode(0o777)).unwrap();
