@@ -249,10 +249,10 @@ test-containers: $(BUILT) ## run the compose file and the Ansible role, and wipe
 test-manual: $(if $(PACKAGE),,build) ## run the manual's transcripts on four Debian containers (RECORD=1 writes their output into the pages); needs root
 	RECORD=$(RECORD) tests/system/manual "$(DEB)" $(dir $(BIN))manual
 
-test-wordpress: $(if $(PACKAGE),,build) ## follow docs/wordpress.md on four Debian containers under requests; needs root
+test-wordpress: $(if $(PACKAGE),,build) ## follow examples/wordpress/README.md on four Debian containers under requests; needs root
 	tests/system/wordpress "$(DEB)" $(dir $(BIN))wordpress
 
-test-service: $(if $(PACKAGE),,build) ## follow docs/failover.md with MediaWiki on Debian containers, as a unit and as a container; needs root
+test-service: $(if $(PACKAGE),,build) ## follow docs/reference/failover.md with MediaWiki on Debian containers, as a unit and as a container; needs root
 	tests/system/service "$(DEB)" $(dir $(BIN))service
 
 .PHONY: test-leaving

@@ -1,4 +1,4 @@
-# Three Pickbox nodes on one machine. docs/containers.md explains the steps:
+# Three Pickbox nodes on one machine. docs/reference/containers.md explains the steps:
 #
 #   mkdir -m 700 tokens
 #   podman-compose up -d

@@ -1,4 +1,4 @@
-# Alerts for Prometheus (rule_files:). docs/settings.md, "Alerts", says what to do about each.
+# Alerts for Prometheus (rule_files:). docs/reference/settings.md, "Alerts", says what to do about each.
 #
 # pickbox_problem has a series for each problem that `pickbox status` lists, for as long as it lasts. Every node reports
 # the problems of all, so the rules merge the reports. PickboxAlarm covers each kind that has no rule of its own.

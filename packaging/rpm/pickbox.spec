@@ -18,7 +18,7 @@ Requires(preun): coreutils, sed, systemd
 
 %description
 Pickbox replicates a plain local directory between 3 to 7 hosts.
-Installing it starts nothing: see /usr/share/doc/pickbox/docs/installing.md.
+Installing it starts nothing: see /usr/share/doc/pickbox/docs/reference/installing.md.
 Removing it stops and disables the services, and keeps folders, state and settings.
 
 %install

@@ -2,7 +2,7 @@
 //!
 //! It is written last when a node is set up. So a directory with an identity has a complete log,
 //! and one without was never part of a cluster. It never changes, except when a cluster is founded
-//! anew after the loss of its majority. `docs/format.md` has a drawing.
+//! anew after the loss of its majority. `docs/internals/format.md` has a drawing.
 
 use std::fmt;
 use std::io::{self, IoSlice};

@@ -723,10 +723,10 @@ mod tests {
     }
 
     /// A test that cannot fail is a defect: what the rules above are made of sees what it must.
-    /// docs/format.md names for each format its version and the constant that says it.
+    /// docs/internals/format.md names for each format its version and the constant that says it.
     #[test]
     fn versions_of_formats_are_told_as_they_are() {
-        let text = read("docs/format.md");
+        let text = read("docs/internals/format.md");
         let mut count = 0;
         for line in text.lines().filter(|line| line.contains(".rs` `")) {
             let cells: Vec<&str> = line.split('|').map(str::trim).collect();

@@ -1,4 +1,4 @@
-//! The limits in docs/guarantees.md and docs/limits.md are those of the code. Fast: read from the
+//! The limits in docs/reference/guarantees.md and docs/internals/limits.md are those of the code. Fast: read from the
 //! checkout.
 
 #[cfg(test)]
@@ -297,9 +297,9 @@ mod tests {
 
     #[test]
     fn the_limits_of_the_manual_are_those_of_the_code() {
-        let manual = read("docs/guarantees.md");
+        let manual = read("docs/reference/guarantees.md");
         let (_, tables) = manual.split_once("\n## Limits\n").expect("the limits");
-        let tables = tables.to_owned() + &read("docs/limits.md");
+        let tables = tables.to_owned() + &read("docs/internals/limits.md");
         let mut wrong = Vec::new();
         for (first, sources) in LIMITS {
             let Some(row) = tables
@@ -317,7 +317,11 @@ mod tests {
                 }
             }
         }
-        assert!(wrong.is_empty(), "docs/guarantees.md or docs/limits.md:\n{}", wrong.join("\n"));
+        assert!(
+            wrong.is_empty(),
+            "docs/reference/guarantees.md or docs/internals/limits.md:\n{}",
+            wrong.join("\n")
+        );
     }
 
     #[test]

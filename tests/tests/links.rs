@@ -5,13 +5,15 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use pickbox_tests::sources::{ROOMS, files, read, root};
+
+/// Places that released programs, units and packages name. A cluster prints them until all its hosts are upgraded.
+const RELEASED: [&str; 3] =
+    ["docs/hosts.md#if-its-state-was-deleted", "docs/operations.md", "docs/settings.md"];
+
 /// All pages of the repository.
 fn pages() -> Vec<PathBuf> {
-    let top = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let folders = [".", "docs", "docs/decisions", "raft", "scripts", "tests", "tests/planted"];
-    let entries = folders.iter().flat_map(|folder| fs::read_dir(top.join(folder)).unwrap());
-    let examples = pickbox_tests::sources::files("examples").into_iter().map(|path| top.join(path));
-    let paths = entries.map(|entry| entry.unwrap().path()).chain(examples);
+    let paths = files("").into_iter().map(|path| root().join(path));
     paths.filter(|path| path.extension().is_some_and(|extension| extension == "md")).collect()
 }
 
@@ -35,6 +37,22 @@ fn targets(text: &str) -> impl Iterator<Item = &str> {
     targets.filter(|target| !target.contains("://") && !target.contains(char::is_whitespace))
 }
 
+/// The pages that a source names, such as `docs/reference/hosts.md#cloning-a-host`.
+fn named_pages(text: &str) -> impl Iterator<Item = &str> {
+    let is_in_name = |c: char| c.is_ascii_alphanumeric() || "/-_.#".contains(c);
+    let words = text.split(move |c| !is_in_name(c)).map(|word| word.trim_end_matches('.'));
+    let words = words.map(|word| word.trim_start_matches("/usr/share/doc/pickbox/"));
+    words.filter(|word| word.starts_with("docs/") && word.contains(".md"))
+}
+
+/// Whether `target` is there, seen from the page `from`.
+fn leads_somewhere(from: &Path, target: &str) -> bool {
+    let (file, place) = target.split_once('#').unwrap_or((target, ""));
+    let file = if file.is_empty() { from.to_owned() } else { from.with_file_name(file) };
+    file.exists()
+        && (place.is_empty() || anchors(&fs::read_to_string(&file).unwrap()).contains(place))
+}
+
 #[test]
 fn every_link_between_pages_leads_somewhere() {
     let (mut dead, mut count) = (Vec::new(), 0);
@@ -42,16 +60,31 @@ fn every_link_between_pages_leads_somewhere() {
         let text = fs::read_to_string(&page).unwrap();
         for target in targets(&text) {
             count += 1;
-            let (file, place) = target.split_once('#').unwrap_or((target, ""));
-            let file = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
-            let is_there = file.exists()
-                && (place.is_empty()
-                    || anchors(&fs::read_to_string(&file).unwrap()).contains(place));
-            if !is_there {
+            if !leads_somewhere(&page, target) {
                 dead.push(format!("{}: {target}", page.display()));
             }
         }
     }
     assert!(dead.is_empty(), "{}", dead.join("\n"));
     assert!(count > 50, "{count} links: are these all pages?");
+}
+
+#[test]
+fn every_page_that_a_program_or_a_package_names_is_there() {
+    let top = root().join("README.md");
+    let sources = ROOMS.iter().flat_map(|room| files(&format!("{room}/src")));
+    let (mut dead, mut count) = (Vec::new(), 0);
+    for source in sources.chain(files("packaging")).chain(files("examples")) {
+        for page in named_pages(&read(&source)) {
+            count += 1;
+            if !leads_somewhere(&top, page) {
+                dead.push(format!("{source}: {page}"));
+            }
+        }
+    }
+    assert!(dead.is_empty(), "{}", dead.join("\n"));
+    assert!(count > 20, "{count} pages are named: are these all sources?");
+    for page in RELEASED {
+        assert!(leads_somewhere(&top, page), "{page}, which a release names, is gone");
+    }
 }

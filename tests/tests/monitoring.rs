@@ -30,7 +30,7 @@ mod tests {
             assert!(unknown.is_empty(), "{path} asks for {unknown:?}");
         }
         // A histogram is named there without what its samples end with.
-        let text = read("docs/settings.md");
+        let text = read("docs/reference/settings.md");
         let is_known = |name: &str| known.contains(name) || known.contains(&format!("{name}_sum"));
         let told = metrics(&text);
         assert!(told.len() > 5 && told.iter().all(|name| is_known(name)), "{told:?}");
@@ -38,18 +38,23 @@ mod tests {
 
     #[test]
     fn each_alert_is_explained() {
-        let (alerts, manual) = (read("packaging/monitoring/alerts.yml"), read("docs/settings.md"));
+        let (alerts, manual) =
+            (read("packaging/monitoring/alerts.yml"), read("docs/reference/settings.md"));
         let names = alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: "));
         let names: Vec<&str> = names.collect();
         assert!(names.len() > 10);
         for name in names {
-            assert!(manual.contains(&format!("`{name}`")), "{name} is not in docs/settings.md");
+            assert!(
+                manual.contains(&format!("`{name}`")),
+                "{name} is not in docs/reference/settings.md"
+            );
         }
     }
 
     #[test]
     fn each_kind_of_problem_is_explained_and_the_alerts_name_no_other() {
-        let (alerts, manual) = (read("packaging/monitoring/alerts.yml"), read("docs/problems.md"));
+        let (alerts, manual) =
+            (read("packaging/monitoring/alerts.yml"), read("docs/reference/problems.md"));
         for kind in ProblemKind::ALL.iter().filter(|kind| **kind != ProblemKind::Unstated) {
             assert!(manual.contains(&format!("`{}`", kind.word())), "{kind:?}");
         }

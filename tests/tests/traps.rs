@@ -1,4 +1,4 @@
-//! Each trap of docs/traps.md, and each fault of a folder, is named by a test. Fast: read from
+//! Each trap of docs/internals/traps.md, and each fault of a folder, is named by a test. Fast: read from
 //! the checkout.
 //!
 //! A test names what it is about in its docstring: `trap T11`, `traps T17 and T27`, `fault 43`,
@@ -91,9 +91,9 @@ mod tests {
         named
     }
 
-    /// The numbers of the traps in docs/traps.md, in its order.
+    /// The numbers of the traps in docs/internals/traps.md, in its order.
     fn listed() -> Vec<u32> {
-        let text = fs::read_to_string(root().join("docs/traps.md")).expect("the traps");
+        let text = fs::read_to_string(root().join("docs/internals/traps.md")).expect("the traps");
         let number = |line: &str| line.strip_prefix("- **T")?.split(' ').next()?.parse().ok();
         text.lines().filter_map(number).collect()
     }
@@ -101,12 +101,19 @@ mod tests {
     #[test]
     fn each_trap_is_named_by_a_test() {
         let listed = listed();
-        assert_eq!(listed, (1..=31).collect::<Vec<_>>(), "docs/traps.md has each trap once");
+        assert_eq!(
+            listed,
+            (1..=31).collect::<Vec<_>>(),
+            "docs/internals/traps.md has each trap once"
+        );
         let named = named("trap", "T");
         let missing: Vec<_> = listed.iter().filter(|trap| !named.contains_key(*trap)).collect();
         assert!(missing.is_empty(), "no test says `trap T{missing:?}` in its docstring");
         let unknown: Vec<_> = named.keys().filter(|trap| !listed.contains(*trap)).collect();
-        assert!(unknown.is_empty(), "traps that docs/traps.md does not have: {unknown:?}");
+        assert!(
+            unknown.is_empty(),
+            "traps that docs/internals/traps.md does not have: {unknown:?}"
+        );
     }
 
     #[test]

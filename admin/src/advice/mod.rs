@@ -3,7 +3,7 @@
 //! A message is written where nobody knows its reader, often on another host. So it has a plain command in backticks,
 //! with paths that start with `./` at the top of the folder, and an [`Adviser`] completes that when it is printed. The
 //! command is for another host if `on ...` or `there` follows it directly. Text from users is [`inert`].
-//! `docs/decisions/advice.md` gives the reasons.
+//! `docs/internals/decisions/advice.md` gives the reasons.
 
 mod folder_id;
 mod shell;

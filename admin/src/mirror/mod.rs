@@ -2,7 +2,7 @@
 //!
 //! The mirror sends a [`FeedRequest`] and the node sends one [`Response`]. No request changes the folder. All paths are
 //! relative to the mirror's directory, and contents are named by path and index, so a mirror has no way to name
-//! anything outside that directory. `docs/format.md` has the bytes.
+//! anything outside that directory. `docs/internals/format.md` has the bytes.
 
 mod client;
 pub mod frame;

@@ -326,7 +326,7 @@ impl Session {
     fn outside(&self, text: &str) -> CliError {
         CliError::Usage(format!(
             "'{text}' is not in {}. Pass an absolute path in that folder, or a path from its top such as \
-             docs/plan.md.",
+             www/index.html.",
             self.folder_name()
         ))
     }

@@ -2,7 +2,7 @@
 //!
 //! A first node whose disk was wiped looks like a new one. So it creates a cluster only when *every* peer has said that
 //! it has no state either. Silence proves nothing: the silent host may have all the data. For this, a node without state
-//! answers one question on its peer port while it waits (docs/format.md).
+//! answers one question on its peer port while it waits (docs/internals/format.md).
 //!
 //! The answers are not authenticated, since there are no keys yet. They admit nobody: joining still takes a token.
 

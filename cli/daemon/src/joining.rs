@@ -138,7 +138,7 @@ pub fn mark_of(folder: &Folder) -> Result<Option<String>, Fatal> {
     folder.root().mark().map_err(|error| Fatal::MarkUnreadable(error.errno()))
 }
 
-/// Reads the cluster in the mark of a folder, `pickbox 1 CLUSTER NODE` (see docs/format.md).
+/// Reads the cluster in the mark of a folder, `pickbox 1 CLUSTER NODE` (see docs/internals/format.md).
 #[must_use]
 pub fn cluster_of_mark(mark: &str) -> Option<ClusterId> {
     let (digits, _) = mark.strip_prefix("pickbox 1 ")?.split_once(' ')?;

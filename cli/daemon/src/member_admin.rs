@@ -403,7 +403,7 @@ fn cloned(known: &MemberStatus) -> Option<Alarm> {
     let (name, address) = (&known.member.name, known.clone_at.as_ref()?);
     let text = format!(
         "a clone of {name} is running at {address}, and is refused: stop pickboxd there, or add that host under \
-         another name (see docs/hosts.md#cloning-a-host)"
+         another name (see docs/reference/hosts.md#cloning-a-host)"
     );
     Some(Alarm { member: Some(name.clone()), ..Alarm::new(ProblemKind::Cloned, text) })
 }

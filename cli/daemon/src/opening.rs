@@ -180,7 +180,7 @@ fn is_no_members(options: &DaemonOptions) -> Result<(), AnyError> {
     Err(format!(
         "the folder {} was used by a node of cluster {cluster}, but there is no state at {}. To return to \
          that cluster, start with --join HOST:PORT of a member instead of --bootstrap; for a service, see \
-         docs/hosts.md#if-its-state-was-deleted. To create a new cluster with these files, start once with --accept-folder",
+         docs/reference/hosts.md#if-its-state-was-deleted. To create a new cluster with these files, start once with --accept-folder",
         folder.display(),
         options.state_dir.display()
     )

@@ -35,7 +35,7 @@ pub(super) const IS_CLONE: &str = "this node is a clone of a member that was run
 /// What follows from that, and what to do.
 pub(super) const CLONE_ADVICE: &str = "Its folder is not replicated. To add this host, give it a node-id of its own, \
     and run `pickbox setup FOLDER --token-file FILE` with a token from a member. Without a service, start it once \
-    with --rejoin --token-file FILE (docs/hosts.md#cloning-a-host)";
+    with --rejoin --token-file FILE (docs/reference/hosts.md#cloning-a-host)";
 /// The file of the mark in the state directory.
 pub const MARK: &str = "readmission";
 const UNFINISHED: &str = "readmission.tmp";
@@ -262,7 +262,7 @@ fn ask(
         return Err(format!(
             "the state of this node cannot be trusted ({why}), and it knows no other member through which \
              it could rejoin. Nothing was changed. If other members are running, start it with --join \
-             HOST:PORT. Otherwise see 'Lost majority' in docs/operations.md"
+             HOST:PORT. Otherwise see 'Lost majority' in docs/reference/operations.md"
         )
         .into());
     }

@@ -402,7 +402,7 @@ fn begin(host: &Host<'_>, request: &SetupRequest, plan: &Plan) -> Result<StartOu
     let left = |error| match plan.kind {
         PlanKind::Renamed => CliError::Cluster(format!(
             "{error}\nThe node has left its cluster; its files are kept. To join again, see \"Members\" in \
-             docs/operations.md."
+             docs/reference/operations.md."
         )),
         PlanKind::New | PlanKind::Known => error,
     };

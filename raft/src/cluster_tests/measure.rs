@@ -1,4 +1,4 @@
-//! Figures, for docs/performance.md: run with `--release -- --ignored --nocapture`.
+//! Figures, for docs/reference/performance.md: run with `--release -- --ignored --nocapture`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Frames: divide the data of a connection into messages. `docs/format.md` has a drawing under
+//! Frames: divide the data of a connection into messages. `docs/internals/format.md` has a drawing under
 //! "Transport".
 //!
 //! A frame is `length u32 | crc32 u32 | version u8 | kind u8 | payload`, little-endian. The

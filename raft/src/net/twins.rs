@@ -2,7 +2,7 @@
 //!
 //! An open connection proves nothing, because it outlasts a power cut and may still deliver what a dead process has
 //! sent. So the connected run is asked whether it lives *beside the refused one*, which it can answer only after that
-//! one has started. See docs/decisions/clones.md.
+//! one has started. See docs/internals/decisions/clones.md.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};

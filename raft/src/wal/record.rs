@@ -1,6 +1,6 @@
 //! The format of a record: 64 bytes of header, the payload, and zeros up to a multiple of eight.
 //!
-//! `docs/format.md` has a drawing. The header identifies the record and has its own CRC. It
+//! `docs/internals/format.md` has a drawing. The header identifies the record and has its own CRC. It
 //! includes the segment's nonce, the sequence number and the offset in the file. So an old record
 //! in a recycled segment, or one in the wrong place, is not accepted.
 //!

@@ -3,7 +3,7 @@
 use super::inherit::is_unsupported;
 use super::{Dir, FolderError, Result};
 
-/// The extended attribute; see docs/format.md.
+/// The extended attribute; see docs/internals/format.md.
 const MARK: &[u8] = b"user.pickbox";
 /// Longest mark that is read, in bytes.
 const MARK_BYTES_MAX: usize = 256;

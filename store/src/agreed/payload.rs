@@ -148,7 +148,7 @@ mod tests {
     use crate::xattr::Xattrs;
     use pickbox_raft::core::ids::{Index, NodeId};
 
-    /// docs/format.md: these bytes are in logs; they may never mean anything else.
+    /// docs/internals/format.md: these bytes are in logs; they may never mean anything else.
     #[test]
     fn the_bytes_of_a_change_are_fixed_for_ever() {
         let id = FileId { epoch: 0, index: Index::new(300), ordinal: 1 };
@@ -205,7 +205,7 @@ mod tests {
         }
     }
 
-    /// docs/format.md. The frame is written by hand, after RFC 8878: its header, and one raw block.
+    /// docs/internals/format.md. The frame is written by hand, after RFC 8878: its header, and one raw block.
     #[test]
     fn a_compressed_change_must_have_its_declared_length() {
         let frame = [0x28, 0xb5, 0x2f, 0xfd, 0x20, 4, 0x21, 0, 0, 1, 1, 6, 1];

@@ -1,5 +1,5 @@
 //! The envelope around an answer with bytes, from protocol 5 on: it compresses the frame where that pays, and says how
-//! long the sender took to answer. See docs/format.md.
+//! long the sender took to answer. See docs/internals/format.md.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! The messages between the content workers of two nodes.
 //!
 //! A frame is one version byte and a postcard-encoded [`Message`]. In [`Message::Piece`], [`Message::Small`] and
-//! [`Message::Chunks`], raw bytes follow. See docs/format.md.
+//! [`Message::Chunks`], raw bytes follow. See docs/internals/format.md.
 
 use pickbox_raft::core::ids::{Incarnation, Index};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! How the rows of placed and their lookups are stored (docs/format.md), and their caches.
+//! How the rows of placed and their lookups are stored (docs/internals/format.md), and their caches.
 
 use std::cell::RefCell;
 use std::sync::Arc;

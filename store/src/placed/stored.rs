@@ -1,4 +1,4 @@
-//! The placed tables as the database has them (docs/format.md).
+//! The placed tables as the database has them (docs/internals/format.md).
 
 use std::sync::Arc;
 

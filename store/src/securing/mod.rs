@@ -1,6 +1,6 @@
 //! Secures the bytes of the files of a cut, on a thread beside the engine.
 //!
-//! A job runs before the pause, to save work in it, or in the pause. `docs/decisions/cuts.md` has the table of what is
+//! A job runs before the pause, to save work in it, or in the pause. `docs/internals/decisions/cuts.md` has the table of what is
 //! done when.
 
 mod copier;

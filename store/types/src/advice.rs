@@ -1,4 +1,4 @@
-//! Keeps text from users apart from the commands that messages advise (`docs/decisions/advice.md`).
+//! Keeps text from users apart from the commands that messages advise (`docs/internals/decisions/advice.md`).
 
 /// The programs whose commands get the folder when a message has them in backticks.
 const PROGRAMS: [&str; 2] = ["pickbox", "git --git-dir"];

@@ -2,7 +2,7 @@
 //!
 //! The files are made below the directory `BENCH_DIR`, else `target/bench`: measure the disk that
 //! matters. With `FORMER`, the path of another daemon, both are measured in turns and compared.
-//! docs/performance.md tells how to read the figures.
+//! docs/reference/performance.md tells how to read the figures.
 
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "that is what it is for")]
 

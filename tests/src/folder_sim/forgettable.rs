@@ -1,4 +1,4 @@
-//! The contents that a committed `forget` may remove, by the rules of `docs/history.md` and the log alone.
+//! The contents that a committed `forget` may remove, by the rules of `docs/reference/history.md` and the log alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 

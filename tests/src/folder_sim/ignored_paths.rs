@@ -1,7 +1,7 @@
 //! The paths that an ignore rule has covered. Only these may differ between a folder and the log.
 //!
 //! They are found in each tree of the log, and in each state of a folder that its daemon can have seen. An ignored file
-//! stays ignored when its rule is lost or its directory moves (`docs/ignoring.md`). So a rule counts from the moment it
+//! stays ignored when its rule is lost or its directory moves (`docs/reference/ignoring.md`). So a rule counts from the moment it
 //! is written to the end of the run, and a directory is matched under each path that it has had.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};

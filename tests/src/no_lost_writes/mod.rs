@@ -2,7 +2,7 @@
 //! killed, stopped and cut off; in the end every content that a program wrote and closed must be
 //! accounted for.
 //!
-//! The claim that is tested is P2 (docs/guarantees.md): what a program wrote and closed ends up as
+//! The claim that is tested is P2 (docs/reference/guarantees.md): what a program wrote and closed ends up as
 //! the current file, as a conflict copy, or in the history. One thing may be gone: what a program
 //! itself destroyed, on the node where it was written, by overwriting or deleting the file. So
 //! each program knows what it destroys, by inode and not by name (`site`), and `check` asks of

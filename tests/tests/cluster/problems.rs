@@ -1,4 +1,4 @@
-//! The list of problems, with real daemons, mirrors and runners. Source of the claims: docs/problems.md.
+//! The list of problems, with real daemons, mirrors and runners. Source of the claims: docs/reference/problems.md.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

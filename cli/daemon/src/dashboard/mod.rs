@@ -1,4 +1,4 @@
-//! The routes of the dashboard about all folders of this host (`docs/decisions/dashboard.md`).
+//! The routes of the dashboard about all folders of this host (`docs/internals/decisions/dashboard.md`).
 //!
 //! Each request gets a thread, which is an ordinary client of the folder's daemon, even if that is this one. It
 //! first asks that daemon for the rights of the visitor. Actions run the command-line client.

@@ -1,4 +1,4 @@
-//! Lets users flush and wait who may write somewhere in the folder (docs/decisions/writers.md).
+//! Lets users flush and wait who may write somewhere in the folder (docs/internals/decisions/writers.md).
 //!
 //! The kernel cannot be asked on behalf of another user, so a thread looks at owners, modes and ACLs. It remembers
 //! one place for each user, and checks it again for each request. Only a user without such a place causes a search.

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use pickbox_admin::advice::{Adviser, FolderId};
 
-/// The extended attribute: `pickbox 1 CLUSTER NODE` (docs/format.md).
+/// The extended attribute: `pickbox 1 CLUSTER NODE` (docs/internals/format.md).
 const MARK: &str = "user.pickbox";
 
 /// The cluster and the number of the member that the mark on a directory names.

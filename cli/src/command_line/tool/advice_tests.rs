@@ -55,7 +55,7 @@ fn check_sources(faults: impl Fn(&str, &str) -> Vec<String>) {
     for (name, code) in &all {
         found.extend(faults(name, code).iter().map(|fault| format!("{name}: {fault}")));
     }
-    assert!(found.is_empty(), "see docs/decisions/advice.md:\n{}", found.join("\n"));
+    assert!(found.is_empty(), "see docs/internals/decisions/advice.md:\n{}", found.join("\n"));
 }
 
 /// The words after `pickbox`. A placeholder at the end of a word stands for flags, and is left out.

@@ -1,4 +1,4 @@
-//! The file with the setup of a host (docs/format.md). Admins read and edit it.
+//! The file with the setup of a host (docs/internals/format.md). Admins read and edit it.
 
 use std::collections::BTreeSet;
 use std::fs::File;

@@ -145,7 +145,7 @@ fn a_member_that_left_is_hung_up_on() {
     two.expect_event(&BulkEvent::Down(node(1)));
 }
 
-/// Measures what loopback carries, for docs/performance.md: run with `--release -- --ignored
+/// Measures what loopback carries, for docs/reference/performance.md: run with `--release -- --ignored
 /// --nocapture`.
 #[test]
 #[ignore = "a measurement"]

@@ -50,7 +50,7 @@ fn payloads() -> impl Strategy<Value = Vec<Vec<u8>>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Source: docs/format.md, "Transport"; TCP keeps no boundaries (RFC 9293, 3.8).
+    /// Source: docs/internals/format.md, "Transport"; TCP keeps no boundaries (RFC 9293, 3.8).
     #[test]
     fn any_split_of_the_bytes_gives_the_same_frames(
         payloads in payloads(),
@@ -137,7 +137,7 @@ fn bounds_and_phases_are_checked_at_the_header() {
     assert!(Frame::new(FrameKind::Control, vec![0; 64 * 1024 + 1]).is_none());
 }
 
-/// The golden frame of docs/format.md.
+/// The golden frame of docs/internals/format.md.
 #[test]
 fn the_format_is_as_documented() {
     let bytes = wire(FrameKind::Content, b"pickbox");

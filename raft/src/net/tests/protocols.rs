@@ -286,7 +286,7 @@ fn a_welcome_with_garbage_is_none() {
     assert!(!one.incoming.try_iter().any(|incoming| incoming == TransportEvent::Up(node(2))));
 }
 
-/// The greetings of docs/format.md, byte by byte: those of protocol 3 are released.
+/// The greetings of docs/internals/format.md, byte by byte: those of protocol 3 are released.
 #[test]
 fn greetings_are_as_documented() {
     let me = crate::net::LocalNode {

@@ -6,7 +6,7 @@
 //! leaves size 0).
 //!
 //! One real outcome is left out: a user's write keeps its bytes, but shows in neither size nor
-//! times. It counts as corruption (`docs/guarantees.md`), and no content rots here.
+//! times. It counts as corruption (`docs/reference/guarantees.md`), and no content rots here.
 
 use std::collections::BTreeMap;
 

@@ -168,7 +168,7 @@ impl Volume {
     }
 
     /// The lowest free number, as on ext4: a number that was just released is used first. But no two inodes get the
-    /// same number and birth time, which the daemon cannot tell apart (`docs/guarantees.md`).
+    /// same number and birth time, which the daemon cannot tell apart (`docs/reference/guarantees.md`).
     pub(super) fn free_number(&self) -> u64 {
         let mut used: Vec<_> = self.inodes.values().map(|inode| inode.number).collect();
         let now = self.now();

@@ -1,6 +1,6 @@
 //! Free space on the disk, and the limits below which the engine pauses (trap T21).
 //!
-//! After a failed write the index cannot be used any more (docs/decisions/disk.md). So below [`LOW`] the engine
+//! After a failed write the index cannot be used any more (docs/internals/decisions/disk.md). So below [`LOW`] the engine
 //! applies, places, proposes and examines nothing, until there is [`ENOUGH`] again. Meanwhile the log continues and
 //! requests are answered. A disk without free inodes counts as full.
 

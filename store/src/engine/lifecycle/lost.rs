@@ -23,7 +23,7 @@ pub(in crate::engine) const INDEX: &str = "index.redb";
 /// one. It may be called again any number of times, also after a crash. An index that no engine has used is not kept.
 ///
 /// A node with a former state adopts its folder as its own: files that equal a known version are no edits (see
-/// docs/decisions/readmission.md).
+/// docs/internals/decisions/readmission.md).
 ///
 /// # Errors
 /// When the state directory cannot be written to. Files that were moved before stay moved.

@@ -8,7 +8,7 @@
 //! - A hot journal or a log is a part of the database. Two files cannot be renamed in one step, so they become one first.
 //! - An idle connection has no lock, except in WAL mode after its first query. Only the open file shows it.
 //!
-//! `docs/decisions/sqlite.md` has the table.
+//! `docs/internals/decisions/sqlite.md` has the table.
 
 /// What the side files add to the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,3 +1,3 @@
-//! Backups: `docs/backups.md`.
+//! Backups: `docs/reference/backups.md`.
 
 mod year;

@@ -1,4 +1,4 @@
-//! Printed commands, pasted into a shell that stands somewhere else (`docs/command-line.md#commands-in-messages`).
+//! Printed commands, pasted into a shell that stands somewhere else (`docs/reference/command-line.md#commands-in-messages`).
 
 use serde_json::Value;
 

@@ -1,4 +1,4 @@
-//! The commands of the original Pickbox, typed at the top of a clone: docs/moving.md lists them.
+//! The commands of the original Pickbox, typed at the top of a clone: docs/reference/moving.md lists them.
 
 use std::path::Path;
 

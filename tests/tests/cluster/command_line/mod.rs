@@ -1,4 +1,4 @@
-//! The commands, as the documents print them: `docs/command-line.md`.
+//! The commands, as the documents print them: `docs/reference/command-line.md`.
 
 mod advice;
 mod documents;

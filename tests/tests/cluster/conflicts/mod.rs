@@ -1,4 +1,4 @@
-//! Concurrent edits: `docs/conflicts.md`.
+//! Concurrent edits: `docs/reference/conflicts.md`.
 
 mod storm;
 pub(crate) mod web_server;

@@ -1,4 +1,4 @@
-//! Disks that are full, mounted apart or restored: `docs/disks.md`.
+//! Disks that are full, mounted apart or restored: `docs/reference/disks.md`.
 
 mod full;
 pub(crate) mod places;

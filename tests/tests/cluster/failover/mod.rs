@@ -1,4 +1,4 @@
-//! A service that fails over: `docs/failover.md`.
+//! A service that fails over: `docs/reference/failover.md`.
 
 mod cuts;
 mod orders;

@@ -1,4 +1,4 @@
-//! Accounts that are created after their files have arrived: `docs/settings.md`.
+//! Accounts that are created after their files have arrived: `docs/reference/settings.md`.
 
 use std::fs;
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! What becomes of a folder on each file system: the rows of the table in `docs/guarantees.md`.
+//! What becomes of a folder on each file system: the rows of the table in `docs/reference/guarantees.md`.
 
 use std::ffi::OsStr;
 use std::fs::{self, Permissions};
@@ -11,7 +11,7 @@ use rustix::fs::{XattrFlags, lgetxattr, lsetxattr};
 use crate::disks::places::{edits_arrive, is_root};
 
 /// Where the table is.
-const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guarantees.md");
+const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/guarantees.md");
 /// An access list with the right to read for user 4242, as the kernel takes it (acl(5)).
 const READER: [u8; 44] = {
     let mut list = [0xff; 44];
@@ -93,7 +93,7 @@ fn each_file_system_does_what_the_manual_says() {
             missing.push(row);
         }
     }
-    assert!(missing.is_empty(), "docs/guarantees.md lacks\n{}", missing.join("\n"));
+    assert!(missing.is_empty(), "docs/reference/guarantees.md lacks\n{}", missing.join("\n"));
 }
 
 fn row_of(name: &str, mount: Mount) -> String {

@@ -1,4 +1,4 @@
-//! The promises, with and without faults: `docs/guarantees.md`.
+//! The promises, with and without faults: `docs/reference/guarantees.md`.
 
 mod accounts;
 mod failover;

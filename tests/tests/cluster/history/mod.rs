@@ -1,4 +1,4 @@
-//! Old versions, snapshots, restore and undo: `docs/history.md`.
+//! Old versions, snapshots, restore and undo: `docs/reference/history.md`.
 
 mod emergencies;
 pub(crate) mod forget;

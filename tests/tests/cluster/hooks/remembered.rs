@@ -1,4 +1,4 @@
-//! The cluster remembers the hooks and services of each host. Source of the claims: docs/hooks.md and docs/failover.md.
+//! The cluster remembers the hooks and services of each host. Source of the claims: docs/reference/hooks.md and docs/reference/failover.md.
 
 use std::fs;
 use std::path::{Path, PathBuf};

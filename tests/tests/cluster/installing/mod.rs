@@ -1,4 +1,4 @@
-//! Starting nodes on real servers: `docs/installing.md`.
+//! Starting nodes on real servers: `docs/reference/installing.md`.
 
 mod provisioning;
 mod starting;

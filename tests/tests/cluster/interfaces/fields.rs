@@ -15,7 +15,7 @@ use super::asking::Asked;
 const AS: &str = " | as: ";
 /// How often two answers are compared: what nodes say changes between them.
 const TRIES: usize = 10;
-/// Fields that map names to values: the names are no promise (docs/protocol.md).
+/// Fields that map names to values: the names are no promise (docs/reference/protocol.md).
 const MAPS: [&str; 2] = ["counters", "histograms"];
 
 /// What is true of the answers to all questions of these lines.

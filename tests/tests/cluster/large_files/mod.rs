@@ -1,4 +1,4 @@
-//! Transfers and corruption of large files: `docs/large-files.md`.
+//! Transfers and corruption of large files: `docs/reference/large-files.md`.
 
 mod busy_files;
 mod chunks;

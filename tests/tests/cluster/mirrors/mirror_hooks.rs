@@ -1,4 +1,4 @@
-//! Commands and hooks on the host of a mirror. Source of the claims: docs/mirrors.md.
+//! Commands and hooks on the host of a mirror. Source of the claims: docs/reference/mirrors.md.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! `pickbox mirror`, with real daemons. Source of the claims: docs/mirrors.md.
+//! `pickbox mirror`, with real daemons. Source of the claims: docs/reference/mirrors.md.
 
 mod mirror_admission;
 mod mirror_border;

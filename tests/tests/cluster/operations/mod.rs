@@ -1,4 +1,4 @@
-//! Members, tokens, keys, waiting, holds and recovery: `docs/operations.md`.
+//! Members, tokens, keys, waiting, holds and recovery: `docs/reference/operations.md`.
 
 mod barriers;
 mod glance;

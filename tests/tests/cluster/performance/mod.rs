@@ -1,3 +1,3 @@
-//! Costs that do not depend on the machine: `docs/performance.md`.
+//! Costs that do not depend on the machine: `docs/reference/performance.md`.
 
 mod costs;

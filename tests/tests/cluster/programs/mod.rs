@@ -1,4 +1,4 @@
-//! Common programs in the folder: `docs/programs.md`.
+//! Common programs in the folder: `docs/reference/programs.md`.
 
 mod editors;
 mod tools;

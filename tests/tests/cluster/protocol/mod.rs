@@ -1,4 +1,4 @@
-//! Access for programs: `docs/protocol.md`.
+//! Access for programs: `docs/reference/protocol.md`.
 
 mod admin;
 mod file_api;

@@ -1,4 +1,4 @@
-//! Metrics and systemd: `docs/settings.md`.
+//! Metrics and systemd: `docs/reference/settings.md`.
 
 mod monitoring;
 mod notify;

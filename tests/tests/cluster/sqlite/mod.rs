@@ -1,3 +1,3 @@
-//! Databases in the folder: `docs/sqlite.md`.
+//! Databases in the folder: `docs/reference/sqlite.md`.
 
 mod short_lived;

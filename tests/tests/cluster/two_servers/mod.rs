@@ -1,3 +1,3 @@
-//! A cluster of two: `docs/two-servers.md`.
+//! A cluster of two: `docs/reference/two-servers.md`.
 
 mod pairs;

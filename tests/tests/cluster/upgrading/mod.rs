@@ -1,3 +1,3 @@
-//! The state that earlier releases left: `docs/upgrading.md`.
+//! The state that earlier releases left: `docs/reference/upgrading.md`.
 
 mod released;

@@ -1,4 +1,4 @@
-//! The note of a service on this host. With it, `add` and `remove` go on after an interruption (docs/format.md).
+//! The note of a service on this host. With it, `add` and `remove` go on after an interruption (docs/internals/format.md).
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
