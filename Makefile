@@ -53,6 +53,9 @@ BUILT = $(if $(PROGRAMS),,build)
 TESTED = PICKBOXD=$(abspath $(or $(PROGRAMS),$(BIN))/pickboxd) PICKBOX=$(abspath $(or $(PROGRAMS),$(BIN))/pickbox)
 PROGRAM = $(or $(PICKBOX),$(or $(PROGRAMS),$(BIN))/pickbox)
 DEB = $(or $(PACKAGE),$$(packaging/pack-deb $(BIN) $(dir $(BIN))dist))
+# These end with a list of the skipped tests. After `su`, root's PATH lacks the directories of mkfs and nft.
+LIST_SKIPS = TARGET=$@ scripts/list-skips
+CLUSTER_TESTS = PATH="$$PATH:/usr/sbin:/sbin" $(LIST_SKIPS) cargo test -p pickbox-tests --test cluster -- --ignored
 OPTIMISED = --config tests/optimised.toml
 BENCH = $(if $(AGAINST),FORMER=$$(scripts/build-release $(AGAINST)) && export FORMER &&) \
   PICKBOXD=$(abspath $(BIN)/pickboxd) PICKBOX=$(abspath $(BIN)/pickbox) cargo run $(OPTIMISED) -p pickbox-tests --bin bench --
@@ -143,7 +146,7 @@ security-install: ## install cargo-deny, which `make security` uses, in target/t
 .PHONY: test coverage sim sim-hour model fuzz crash planted
 
 test: ## run the unit and property tests, and short runs of the simulators, the model checker and the fuzzers
-	cargo test --workspace
+	$(LIST_SKIPS) cargo test --workspace --
 
 coverage: ## run the tests of `make test` and report their coverage in target/llvm-cov/html
 	scripts/coverage
@@ -176,23 +179,23 @@ planted: ## put known bugs into a copy, one at a time, and check that the tests 
 
 test-cluster: $(BUILT) ## run the tests with real daemons (T=part-of-a-name HOSTS=netns); with N other than 3, one short test
 	$(TESTED) NODES=$(N) HOSTS=$(HOSTS) \
-	  cargo test -p pickbox-tests --test cluster -- --ignored --test-threads=$(JOBS) \
+	  $(CLUSTER_TESTS) --test-threads=$(JOBS) \
 	  $(or $(T),$(if $(filter-out 3,$(N)),smoke))
 
 test-names: $(BUILT) ## root: stop three hosts with names, permute their addresses and start them; prints the slowest commit (ROUNDS=20)
 	$(TESTED) HOSTS=netns ROUNDS=$(or $(ROUNDS),20) \
-	  cargo test -p pickbox-tests --test cluster -- --ignored --nocapture names::a_cluster_with_names
+	  $(CLUSTER_TESTS) --nocapture names::a_cluster_with_names
 
 test-snapshot: ## root: a snapshot survives changes of ten times the size of a disk, and the loss of any node
 	DISKS=10 $(MAKE) test-cluster T=a_snapshot_survives_whole_disks
 
 test-nginx: $(BUILT) ## change the configuration of nginx on three hosts under requests, while runners and daemons are killed (CHANGES=500 SEED=1)
 	$(TESTED) CHANGES=$(CHANGES) SEED=$(or $(SEED),1) \
-	  cargo test -p pickbox-tests --test cluster -- --ignored --nocapture recipes::nginx_run
+	  $(CLUSTER_TESTS) --nocapture recipes::nginx_run
 
 test-releases: $(BUILT) ## deploy releases to a mirror while nginx serves it (RELEASES=100)
 	$(TESTED) RELEASES=$(or $(RELEASES),100) \
-	  cargo test -p pickbox-tests --test cluster -- --ignored --test-threads=$(JOBS) no_request_fails
+	  $(CLUSTER_TESTS) --test-threads=$(JOBS) no_request_fails
 
 test-upgrade: $(BUILT) ## upgrade a cluster of each release node by node, and go back (FROM=COMMIT RUNS=1 SEED=1)
 	set -e; FORMER=; for commit in $(FROM); do FORMER+=$${FORMER:+:}$$(scripts/build-release $$commit); done; \
@@ -229,7 +232,7 @@ linearize: $(BUILT) ## check that the file API is linearizable (OPS=100000 NODES
 	  cargo run -q $(OPTIMISED) -p pickbox-tests --bin linearize
 
 year: $(BUILT) ## root: a compressed year of a small site, with a checked backup each night (DAYS=365)
-	$(TESTED) DAYS=$(or $(DAYS),365) cargo test -p pickbox-tests --test cluster -- --ignored --nocapture year::
+	$(TESTED) DAYS=$(or $(DAYS),365) $(CLUSTER_TESTS) --nocapture year::
 
 ##@ System tests (tests/system)
 .PHONY: test-hosts test-package test-rpm test-containers test-manual test-wordpress test-service test-gitea test-applications test-package-managers test-receiver-cuts test-arm64 test-kernel

@@ -30,6 +30,7 @@ pub mod linearize;
 pub mod log_life;
 #[expect(clippy::expect_used, clippy::panic, reason = "it belongs to tests and fails by panicking")]
 pub mod lone_writer;
+pub mod needs;
 #[expect(
     clippy::expect_used,
     clippy::indexing_slicing,

@@ -2,12 +2,7 @@
 //! does and tries to get out (`tests/src/bin/confined.rs`), as root and as somebody else.
 //!
 //! What Landlock refuses is looked at only where the kernel has it; otherwise the test says so.
-#![expect(
-    clippy::unwrap_used,
-    clippy::print_stdout,
-    clippy::indexing_slicing,
-    reason = "a test fails by panicking"
-)]
+#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by panicking")]
 
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
@@ -18,6 +13,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use pickbox_tests::cluster::free_pair;
+use pickbox_tests::needs::{ROOT, lacks, skip};
 
 /// Somebody with no rights (nobody, on most systems).
 const NOBODY: u32 = 65534;
@@ -153,7 +149,7 @@ fn assert_confined(told: &Told, uid: u32) {
     assert_eq!(told.lines["dumpable"], "false");
     assert_eq!(told.lines["core-limit"], "Some(0) Some(0)");
     if told.lacks("not restricted") {
-        println!("skipped: no landlock in this kernel: {:?}", told.missing);
+        skip(&format!("no landlock in this kernel: {:?}", told.missing));
         return;
     }
     for name in REFUSED_BY_RULES {
@@ -161,7 +157,7 @@ fn assert_confined(told: &Told, uid: u32) {
     }
     told.assert_refused("read-environment-of-parent");
     if told.lacks("ports") {
-        println!("skipped: no landlock for ports in this kernel");
+        skip("no landlock for ports in this kernel");
     } else {
         told.assert_refused("other-port");
         told.assert_refused("any-port");
@@ -171,8 +167,7 @@ fn assert_confined(told: &Told, uid: u32) {
 /// Source: fault 92: root has nothing but files, and of these its own.
 #[test]
 fn root_that_was_taken_over_gets_nothing() {
-    if !rustix::process::geteuid().is_root() {
-        println!("skipped: this is not root");
+    if lacks(&[ROOT]) {
         return;
     }
     let told = run(0, "auto");

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use pickbox_store::git_index::{checked_out, fingerprint};
 use pickbox_store::name::Name;
+use pickbox_tests::needs::lacks;
 
 fn git(directory: &Path, arguments: &[&str]) -> String {
     let output = Command::new("git")
@@ -36,6 +37,9 @@ fn read_as_git_does(top: &Path) -> u64 {
 /// In each version, by each hash, whole and split. The fingerprint changes only with what is staged.
 #[test]
 fn an_index_of_git_is_read_as_git_reads_it() {
+    if lacks(&["git"]) {
+        return;
+    }
     for format in ["sha1", "sha256"] {
         let top = tempfile::tempdir().unwrap();
         let top = top.path();

@@ -765,18 +765,4 @@ mod tests {
         );
         assert!(production("store").len() > 50, "the sources are not found");
     }
-
-    /// A test that does not run must not pass unnoticed in continuous integration.
-    #[test]
-    fn only_expected_skips_pass() {
-        let passes = |command: &str| {
-            let mut script =
-                std::process::Command::new(pickbox_tests::sources::root().join("scripts/no-skips"));
-            script.args(["sh", "-c", command]).output().unwrap().status.success()
-        };
-        assert!(passes("echo ok"));
-        assert!(passes("echo 'skipped: this kernel does not know XFS'"));
-        assert!(!passes("echo 'test a ... skipped: mounting needs root' >&2"));
-        assert!(!passes("false"));
-    }
 }

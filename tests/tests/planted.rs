@@ -7,6 +7,7 @@ mod tests {
     use std::path::PathBuf;
     use std::process::Command;
 
+    use pickbox_tests::needs::lacks;
     use pickbox_tests::sources::{ROOMS, read, root, sources};
 
     /// A test function of the workspace.
@@ -148,6 +149,9 @@ mod tests {
     /// The code around a planted bug moves on: the bug is made anew then, or its patch goes.
     #[test]
     fn every_planted_bug_fits_the_code_as_it_is() {
+        if lacks(&["git"]) {
+            return;
+        }
         let root = root();
         let mut failures = Vec::new();
         for (name, path, text) in patches() {

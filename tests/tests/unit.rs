@@ -1,8 +1,10 @@
-//! The unit of systemd, looked at by `systemd-analyze`, where that is there.
-#![expect(clippy::unwrap_used, clippy::print_stdout, reason = "a test fails by panicking")]
+//! The unit of systemd, looked at by `systemd-analyze`.
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+
+use pickbox_tests::needs::lacks;
 
 /// The exposure, out of 10, that the unit may have at most; what is left is told at its end.
 /// systemd counts the two calls of fanotify as privileged, although they need no privilege since Linux 5.13.
@@ -12,15 +14,8 @@ fn packaging(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("packaging").join(name)
 }
 
-/// What it says; `None` where it is not.
-fn analyze(arguments: &[&str], file: &Path) -> Option<Output> {
-    match Command::new("systemd-analyze").args(arguments).arg(file).output() {
-        Ok(output) => Some(output),
-        Err(error) => {
-            println!("skipped: systemd-analyze: {error}; see `make setup`");
-            None
-        }
-    }
+fn analyze(arguments: &[&str], file: &Path) -> Output {
+    Command::new("systemd-analyze").args(arguments).arg(file).output().unwrap()
 }
 
 fn text(bytes: &[u8]) -> String {
@@ -30,8 +25,11 @@ fn text(bytes: &[u8]) -> String {
 /// fault 92: what the service manager takes from the daemon before it starts.
 #[test]
 fn the_unit_leaves_little() {
+    if lacks(&["systemd-analyze"]) {
+        return;
+    }
     let arguments = ["security", "--offline=true", "--no-pager"];
-    let Some(output) = analyze(&arguments, &packaging("pickboxd.service")) else { return };
+    let output = analyze(&arguments, &packaging("pickboxd.service"));
     let words = text(&output.stdout);
     let exposure = words.split("Overall exposure level for pickboxd.service: ").nth(1);
     let exposure = exposure.and_then(|rest| rest.split(' ').next()).unwrap_or_else(|| {
@@ -43,8 +41,11 @@ fn the_unit_leaves_little() {
 /// A setting that is misspelt is none: systemd goes on without it.
 #[test]
 fn the_unit_says_nothing_that_systemd_does_not_know() {
+    if lacks(&["systemd-analyze"]) {
+        return;
+    }
     for unit in ["pickboxd.service", "pickbox-hooks.service", "pickbox-own@.service"] {
-        let Some(output) = analyze(&["verify"], &packaging(unit)) else { return };
+        let output = analyze(&["verify"], &packaging(unit));
         let told = text(&output.stderr);
         // It looks whether the program is there too, which it is not on the machine that builds it.
         let is_missing =

@@ -175,7 +175,7 @@ mod tests {
     /// Asks a shell, if it is there, what follows each command; the words must be those of `--help`.
     fn compare(shell: &str, script: &str, ask: impl Fn(&Path, &str) -> String) {
         if output_of(shell, &["-c", "true"]).is_none() {
-            println!("skipped: no {shell} here; see `make setup`");
+            println!("skipped: {shell} is not installed");
             return;
         }
         let root = tempfile::tempdir().unwrap();

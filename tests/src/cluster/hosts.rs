@@ -20,6 +20,8 @@ use pickbox_raft::clock;
 use rustix::process::{Pid, Signal, kill_process};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
+use crate::needs::{ROOT, lacks, skip};
+
 /// Where `ip netns add` puts the names.
 const NAMES: &str = "/run/netns";
 /// Names of ours begin so; the process id follows.
@@ -31,33 +33,14 @@ const TABLE: &str = "broken";
 /// Its only chain.
 const CHAIN: &str = "between";
 
-/// Whether this run is to use hosts of their own (`HOSTS=netns`), and can. Says why not, so that
-/// it is seen though the test passes.
+/// Whether this run is to use hosts of their own (`HOSTS=netns`), and can. Reports a skip if not.
 #[must_use]
 pub fn are_wanted() -> bool {
-    let why_not = why_not();
-    if let Some(why_not) = why_not {
-        // Past what catches the output of a test.
-        let _ = writeln!(std::io::stderr(), "skipped: {why_not}");
-    }
-    why_not.is_none()
-}
-
-fn why_not() -> Option<&'static str> {
     if std::env::var("HOSTS").as_deref() != Ok("netns") {
-        Some("it needs hosts of their own: make test-cluster HOSTS=netns, as root")
-    } else if !rustix::process::geteuid().is_root() {
-        Some("network namespaces need root")
-    } else if !["ip", "nft"].into_iter().all(is_installed) {
-        Some("ip or nft is not installed: scripts/setup")
-    } else {
-        None
+        skip("it needs a host for each node: HOSTS=netns, as root");
+        return false;
     }
-}
-
-fn is_installed(program: &str) -> bool {
-    // Both answer this without doing anything.
-    Command::new(program).arg("-V").output().is_ok_and(|output| output.status.success())
+    !lacks(&[ROOT, "ip", "nft", "nsenter"])
 }
 
 /// A switch and what is plugged into it. Dropping it takes all of it away.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use pickbox_store::ignored::{IGNORE_FILE, Ignored, Rules};
 use pickbox_store::name::RelPath;
 use pickbox_tests::cluster::Cluster;
+use pickbox_tests::needs::lacks;
 
 /// splitmix64 (Steele et al. 2014).
 struct Dice(u64);
@@ -73,6 +74,9 @@ fn by_git(top: &std::path::Path, paths: &[String]) -> Vec<String> {
 #[test]
 #[ignore = "needs git: make test-cluster"]
 fn rules_mean_what_they_mean_to_git() {
+    if lacks(&["git"]) {
+        return;
+    }
     let temp = tempfile::tempdir().unwrap();
     let run = Command::new("git").arg("init").arg("-q").current_dir(temp.path()).status().unwrap();
     assert!(run.success());

@@ -41,13 +41,3 @@ mod sqlite;
 mod support;
 mod two_servers;
 mod upgrading;
-
-/// Whether a test can mount file systems. If not, it is reported as skipped.
-#[expect(clippy::print_stdout, reason = "scripts/no-skips reads it")]
-fn may_mount() -> bool {
-    let is_root = rustix::process::geteuid().is_root();
-    if !is_root {
-        println!("skipped: mounting needs root");
-    }
-    is_root
-}

@@ -18,6 +18,7 @@ use pickbox_raft::clock;
 use pickbox_raft::disk::sim::Random;
 use pickbox_raft::identity::random_u64;
 use pickbox_tests::log_life::{self, Promised};
+use pickbox_tests::needs::{ROOT, lacks};
 
 mod disk;
 
@@ -53,8 +54,7 @@ fn dawdle(random: &mut Random) {
 #[test]
 #[ignore = "needs root and loop devices: make crash"]
 fn an_acknowledged_batch_survives_every_power_cut() {
-    if !rustix::process::geteuid().is_root() {
-        println!("skipped: mounting needs root");
+    if lacks(&[ROOT, "mkfs.ext4"]) {
         return;
     }
     let cuts = std::env::var("CUTS").map_or(30, |cuts| cuts.parse().unwrap());

@@ -21,6 +21,7 @@ use std::path::{Path, PathBuf};
 
 use pickbox_tests::cluster::hosts::are_wanted;
 use pickbox_tests::cluster::{Network, Shell, tool_program};
+use pickbox_tests::needs::lacks;
 
 /// Pages with commands, from the top of the repository.
 const PAGES: [&str; 19] = [
@@ -212,7 +213,7 @@ fn every_command_is_tried_or_says_why_not() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn the_commands_in_the_documents_do_what_they_say() {
-    if !are_wanted() {
+    if !are_wanted() || lacks(&["curl", "nc", "pgrep", "rsync"]) {
         return;
     }
     let mut places: BTreeMap<(&str, String), Place> = BTreeMap::new();

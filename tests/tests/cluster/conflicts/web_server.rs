@@ -2,10 +2,11 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use pickbox_tests::cluster::{Cluster, Signal, free, http};
+use pickbox_tests::needs::{find, lacks};
 
 /// A server that ends with the test.
 pub(crate) struct WebProcess(pub(crate) Child);
@@ -19,13 +20,6 @@ impl Drop for WebProcess {
     }
 }
 
-/// The program in /usr/sbin whose name begins like this: php-fpm has its version in its name.
-pub(crate) fn system_program(name: &str) -> PathBuf {
-    let mut all = fs::read_dir("/usr/sbin").unwrap().map(Result::unwrap);
-    let found = all.find(|entry| entry.file_name().to_string_lossy().starts_with(name));
-    found.unwrap_or_else(|| panic!("{name} is missing: run scripts/setup")).path()
-}
-
 /// nginx with its files in `home`, and these lines in its `http` block.
 fn nginx(home: &Path, lines: &str) -> Command {
     let at = home.display();
@@ -36,7 +30,7 @@ fn nginx(home: &Path, lines: &str) -> Command {
          http {{ access_log off; {temporary} {lines} }}"
     );
     fs::write(home.join("nginx.conf"), settings).unwrap();
-    let mut command = Command::new(system_program("nginx"));
+    let mut command = Command::new(find("nginx").unwrap());
     command.args(["-e", "stderr", "-c"]).arg(home.join("nginx.conf")).stdin(Stdio::null());
     command
 }
@@ -48,7 +42,7 @@ fn start_php(home: &Path, port: u16) -> WebProcess {
         home.display()
     );
     fs::write(home.join("php.conf"), settings).unwrap();
-    let mut command = Command::new(system_program("php-fpm"));
+    let mut command = Command::new(find("php-fpm").unwrap());
     command.args(["--allow-to-run-as-root", "--fpm-config"]).arg(home.join("php.conf"));
     WebProcess(command.stdin(Stdio::null()).spawn().unwrap())
 }
@@ -56,6 +50,9 @@ fn start_php(home: &Path, port: u16) -> WebProcess {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn the_copy_of_a_script_is_run_and_its_source_is_not_served() {
+    if lacks(&["nginx", "php-fpm"]) {
+        return;
+    }
     let cluster = Cluster::start(3);
     let save = |node, path: &str| {
         cluster.write(node, path, format!("<?php $password = 'secret'; echo 'run', {node};"));
@@ -85,6 +82,9 @@ fn the_copy_of_a_script_is_run_and_its_source_is_not_served() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_hidden_copy_does_not_stop_nginx() {
+    if lacks(&["nginx"]) {
+        return;
+    }
     let cluster = Cluster::start(3);
     cluster.assert_prints(0, &["rule", "set", "/hidden", "conflicts=hidden"], 0, &[]);
     let port = free();

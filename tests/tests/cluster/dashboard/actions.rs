@@ -6,12 +6,16 @@ use std::os::unix::ffi::OsStrExt;
 use std::process::Command;
 
 use pickbox_tests::cluster::tool_program;
+use pickbox_tests::needs::lacks;
 
 use super::{HOLD, NASTY, ODD, assert_unharmed, cluster, confirm, open, press};
 
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn the_page_takes_snapshots_restores_and_undoes() {
+    if lacks(&["chromedriver"]) {
+        return;
+    }
     let (cluster, port) = cluster("--hold-deletes=100,50");
     let nasty = cluster.folder(1).join(OsStr::from_bytes(NASTY));
     fs::write(&nasty, "first").unwrap();
@@ -71,6 +75,9 @@ fn the_page_takes_snapshots_restores_and_undoes() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn unticked_paths_are_left_out_of_an_undo() {
+    if lacks(&["chromedriver"]) {
+        return;
+    }
     let (cluster, port) = cluster(HOLD);
     fs::create_dir(cluster.path(0, "uploads")).unwrap();
     cluster.write(0, "page", "good");
@@ -103,6 +110,9 @@ fn unticked_paths_are_left_out_of_an_undo() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn the_page_pauses_resolves_rejects_and_approves() {
+    if lacks(&["chromedriver"]) {
+        return;
+    }
     let (cluster, port) = cluster(HOLD);
     fs::create_dir(cluster.path(0, "many")).unwrap();
     for number in 0..20 {

@@ -3,6 +3,7 @@
 use std::fs;
 
 use pickbox_tests::cluster::{Browser, Cluster, env_number, free_pair, http};
+use pickbox_tests::needs::lacks;
 use serde_json::json;
 
 use super::{ENTER, assert_unharmed, press, put};
@@ -13,6 +14,9 @@ const SCRIPT: &str = "<script src=/page.js></script><img src=x>";
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn the_page_browses_searches_compares_and_downloads() {
+    if lacks(&["chromedriver"]) {
+        return;
+    }
     let (port, _) = free_pair();
     let cluster = Cluster::start_with(1, &[&format!("--dashboard-port={port}")]);
     let ask = |line: &str| assert!(cluster.ask(0, line).unwrap().starts_with("OK"));

@@ -1,6 +1,7 @@
 //! The latest changes and the timeline while some files change all the time.
 
 use pickbox_tests::cluster::{Browser, Cluster, env_number};
+use pickbox_tests::needs::lacks;
 use serde_json::json;
 
 use super::{HOLD, assert_unharmed, await_texts, cluster, confirm, open, press, put};
@@ -14,6 +15,9 @@ fn churn(cluster: &Cluster, round: usize) {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_quiet_edit_is_seen_and_undone_behind_many_versions_of_other_files() {
+    if lacks(&["chromedriver"]) {
+        return;
+    }
     let (cluster, port) = cluster(HOLD);
     // More than one page of changes.
     let rounds = env_number("VERSIONS", 250);
@@ -48,6 +52,9 @@ fn a_quiet_edit_is_seen_and_undone_behind_many_versions_of_other_files() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn the_undo_of_a_row_takes_back_its_versions() {
+    if lacks(&["chromedriver"]) {
+        return;
+    }
     let (cluster, port) = cluster(HOLD);
     put(&cluster, 0, ["page"], "good");
     (0..8).for_each(|round| put(&cluster, 1, ["page"], &round.to_string()));
@@ -104,6 +111,9 @@ fn with_groups(browser: &Browser, script: &str) -> serde_json::Value {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn busy_files_neither_split_nor_join_the_groups_of_other_changes() {
+    if lacks(&["chromedriver"]) {
+        return;
+    }
     let (_cluster, port) = cluster(HOLD);
     let browser = open(port);
     for (history, wanted) in [

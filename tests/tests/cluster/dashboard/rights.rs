@@ -4,6 +4,7 @@ use std::net::{TcpListener, UdpSocket};
 
 use pickbox_store::content_id::ContentId;
 use pickbox_tests::cluster::{Browser, Cluster, free_pair};
+use pickbox_tests::needs::lacks;
 use rustix::process::Uid;
 use serde_json::{Value, json};
 
@@ -41,6 +42,9 @@ fn assert_answers(browser: &Browser, folder: &Cluster, reading: u16, acting: u16
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn rights_in_one_folder_do_not_reach_another() {
+    if lacks(&["chromedriver"]) {
+        return;
+    }
     let (port, _) = free_pair();
     let flag = format!("--dashboard-port={port}");
     let flags: &[&str] = &[&flag, "--admin-group=admins", "--reader-group=readers"];

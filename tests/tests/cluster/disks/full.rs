@@ -4,6 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use pickbox_tests::cluster::{Cluster, SmallDisk};
+use pickbox_tests::needs::{ROOT, lacks};
 
 use crate::guarantees::files::noise;
 
@@ -14,8 +15,7 @@ const SIZE: u64 = 192;
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn a_full_disk_stops_placing_and_nothing_else() {
-    if !rustix::process::geteuid().is_root() {
-        println!("skipped: mounting needs root");
+    if lacks(&[ROOT, "mkfs.ext4"]) {
         return;
     }
     let mut cluster = Cluster::start(3);
@@ -70,8 +70,7 @@ fn a_full_disk_stops_placing_and_nothing_else() {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn what_a_majority_cannot_hold_is_named() {
-    if !rustix::process::geteuid().is_root() {
-        println!("skipped: mounting needs root");
+    if lacks(&[ROOT, "mkfs.ext4"]) {
         return;
     }
     let mut cluster = Cluster::start(3);

@@ -5,15 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use pickbox_tests::cluster::{Cluster, Signal, SmallDisk};
-
-#[expect(clippy::print_stdout, reason = "says why nothing was tested")]
-pub(crate) fn is_root() -> bool {
-    let is_root = rustix::process::geteuid().is_root();
-    if !is_root {
-        println!("skipped: mounting needs root");
-    }
-    is_root
-}
+use pickbox_tests::needs::{ROOT, lacks};
 
 /// Edits of all kinds go both ways, with what was displaced in the history.
 pub(crate) fn edits_arrive(cluster: &Cluster, node: usize) {
@@ -38,7 +30,7 @@ pub(crate) fn edits_arrive(cluster: &Cluster, node: usize) {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn a_folder_may_be_a_mount_point() {
-    if !is_root() {
+    if lacks(&[ROOT, "mkfs.ext4"]) {
         return;
     }
     let mut cluster = Cluster::start(1);
@@ -69,7 +61,7 @@ fn a_folder_may_be_a_mount_point() {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn files_that_a_mount_hid_are_replicated_when_it_is_gone() {
-    if !is_root() {
+    if lacks(&[ROOT, "mkfs.ext4"]) {
         return;
     }
     let mut cluster = Cluster::start(2);
@@ -92,7 +84,7 @@ fn files_that_a_mount_hid_are_replicated_when_it_is_gone() {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn a_state_directory_may_be_on_another_file_system() {
-    if !is_root() {
+    if lacks(&[ROOT, "mkfs.ext4"]) {
         return;
     }
     let mut cluster = Cluster::start(2);
@@ -125,7 +117,7 @@ fn a_state_directory_may_be_on_another_file_system() {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn a_folder_may_come_from_below_an_overlay() {
-    if !is_root() {
+    if lacks(&[ROOT, "mkfs.ext4"]) {
         return;
     }
     let mut cluster = Cluster::start(1);

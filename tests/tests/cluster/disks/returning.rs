@@ -4,6 +4,7 @@ use std::fs;
 
 use pickbox_tests::cluster::hosts::are_wanted;
 use pickbox_tests::cluster::{Cluster, PowerDisk};
+use pickbox_tests::needs::lacks;
 use pickbox_tests::sqlite_transactions::SqliteShell;
 
 use crate::guarantees::files::noise;
@@ -33,7 +34,7 @@ fn the_log_is_kept_for_a_member_until_it_is_back() {
 #[test]
 #[ignore = "needs root: make test-cluster HOSTS=netns"]
 fn a_database_keeps_the_rows_of_an_outage_beyond_the_log() {
-    if !are_wanted() {
+    if !are_wanted() || lacks(&["sqlite3"]) {
         return;
     }
     let cluster = Cluster::start_on_hosts(3);
@@ -56,7 +57,7 @@ fn a_database_keeps_the_rows_of_an_outage_beyond_the_log() {
 #[test]
 #[ignore = "needs root: make test-cluster HOSTS=netns"]
 fn a_restored_data_disk_takes_no_other_host_back() {
-    if !are_wanted() {
+    if !are_wanted() || lacks(&["mkfs.ext4"]) {
         return;
     }
     let (mut disk, mut cluster) = (PowerDisk::boot(), Cluster::start(2));

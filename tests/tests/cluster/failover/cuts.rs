@@ -5,6 +5,7 @@ use std::io::Write;
 
 use pickbox_store::cuts::{CutStatus, CutTrouble};
 use pickbox_tests::cluster::Cluster;
+use pickbox_tests::needs::lacks;
 
 use super::pinned::{serve, work};
 use super::services::{own, stop};
@@ -19,6 +20,9 @@ fn cuts(cluster: &Cluster) -> CutStatus {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn each_cut_has_all_stores_at_one_moment_also_after_a_crash_of_the_daemon() {
+    if lacks(&["python3"]) {
+        return;
+    }
     let mut cluster = Cluster::start(3);
     fs::write(cluster.root().join("counters.py"), include_str!("counters.py")).unwrap();
     let owner = own(&cluster, 0, PATIENT, r#"exec python3 counters.py run "$F/app""#);
@@ -46,6 +50,9 @@ fn each_cut_has_all_stores_at_one_moment_also_after_a_crash_of_the_daemon() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_write_through_a_mapping_alone_brings_a_cut() {
+    if lacks(&["python3"]) {
+        return;
+    }
     let cluster = Cluster::start(3);
     let service = "import mmap, pathlib, sys, time
 pages, wanted = mmap.mmap(3, 0), pathlib.Path('wanted')
@@ -128,6 +135,9 @@ fn a_process_outside_the_service_is_reported() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn cuts_that_keep_failing_give_way_to_single_files_with_a_problem() {
+    if lacks(&["sqlite3"]) {
+        return;
+    }
     let cluster = Cluster::start(3);
     // A transaction without a journal on the disk that has begun to write.
     let sql = "PRAGMA journal_mode=MEMORY; PRAGMA cache_size=1; CREATE TABLE t(x); BEGIN; INSERT INTO t VALUES (randomblob(900000));\n.once begun\nSELECT 1;\n";

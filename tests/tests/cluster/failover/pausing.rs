@@ -11,6 +11,7 @@ use std::time::Duration;
 use pickbox_host::threads::start_detached;
 use pickbox_store::cuts::{OpenInode, PauseMessage, PauseStep, WriteAccess};
 use pickbox_tests::cluster::Cluster;
+use pickbox_tests::needs::{ROOT, lacks};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::services::{own, stop};
@@ -148,12 +149,15 @@ impl<'a> Puppet<'a> {
 
 /// The first uses the freezer if this host offers one.
 fn launchers() -> &'static [&'static str] {
-    if rustix::process::geteuid().is_root() { &["", WITHOUT_CGROUPS] } else { &[""] }
+    if lacks(&[ROOT]) { &[""] } else { &["", WITHOUT_CGROUPS] }
 }
 
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_pause_stops_a_detached_process_and_ends_when_its_supervisor_and_guard_are_killed() {
+    if lacks(&["pgrep"]) {
+        return;
+    }
     let cluster = Cluster::start(3);
     for launcher in launchers() {
         let mut puppet = Puppet::start(&cluster, launcher, "--max-pause 1m");
@@ -191,8 +195,8 @@ fn a_pause_ends_and_does_not_count_if_the_daemon_or_the_supervisor_falls_silent(
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn cuts_are_off_until_the_container_is_found_by_its_mount() {
-    if !rustix::process::geteuid().is_root() {
-        return println!("skipped: mounting needs root");
+    if lacks(&[ROOT, "mkfs.ext4"]) {
+        return;
     }
     let cluster = Cluster::start(3);
     let mut puppet = Puppet::start(&cluster, "", "--max-pause 1m --kill true");

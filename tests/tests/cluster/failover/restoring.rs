@@ -4,6 +4,7 @@ use std::fs;
 use std::process::Child;
 
 use pickbox_tests::cluster::Cluster;
+use pickbox_tests::needs::lacks;
 use pickbox_tests::sqlite_transactions::SqliteShell;
 
 use super::services::{own, stop};
@@ -92,6 +93,9 @@ fn a_moment_that_cannot_come_back_whole_changes_nothing_and_the_named_ones_work(
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_database_is_restored_once_it_is_closed_and_its_wal_is_not_replayed() {
+    if lacks(&["sqlite3"]) {
+        return;
+    }
     let (cluster, owner) = with_service();
     stop(owner);
     let open = || SqliteShell::open(&cluster.path(0, "app/data.db"));

@@ -5,6 +5,7 @@ use std::fs;
 use std::process::Child;
 
 use pickbox_tests::cluster::{Browser, Cluster, SmallDisk, free_pair, hosts};
+use pickbox_tests::needs::{ROOT, lacks};
 use pickbox_tests::service_failover::{self, FAULTS, Setting};
 use pickbox_tests::sqlite_transactions::SqliteShell;
 use rustix::process::{Pid, Signal, kill_process};
@@ -111,8 +112,7 @@ fn pass_over(cluster: &Cluster, weaken: impl FnOnce(), why: &str, mend: impl FnO
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_full_host_takes_over_only_when_it_has_space() {
-    if !rustix::process::geteuid().is_root() {
-        println!("skipped: mounting needs root");
+    if lacks(&[ROOT, "mkfs.ext4"]) {
         return;
     }
     let mut cluster = Cluster::start(3);
@@ -125,6 +125,9 @@ fn a_full_host_takes_over_only_when_it_has_space() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_host_that_is_behind_takes_over_only_when_it_has_caught_up() {
+    if lacks(&["sqlite3"]) {
+        return;
+    }
     let cluster = Cluster::start(3);
     fs::create_dir(cluster.path(0, "app")).unwrap();
     cluster.await_converged();
@@ -145,6 +148,9 @@ fn a_host_that_is_behind_takes_over_only_when_it_has_caught_up() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn the_dashboard_shows_where_a_service_runs_and_moves_it() {
+    if lacks(&["chromedriver"]) {
+        return;
+    }
     let (port, _) = free_pair();
     let cluster = Cluster::start_with(3, &[&format!("--dashboard-port={port}")]);
     let browser = Browser::start(&[]);
@@ -258,8 +264,7 @@ fn a_directory_that_is_not_replicated_is_refused() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_mount_is_refused_unless_it_is_an_ignored_part() {
-    if !rustix::process::geteuid().is_root() {
-        println!("skipped: mounting needs root");
+    if lacks(&[ROOT, "mkfs.ext4"]) {
         return;
     }
     for (path, is_part) in [("app", false), ("app/cache", true)] {
@@ -312,7 +317,7 @@ fn a_stop_succeeds_if_the_service_reports_the_signal_as_its_exit_code() {
 }
 
 fn drill(journal_mode: &'static str) {
-    if hosts::are_wanted() {
+    if hosts::are_wanted() && !lacks(&["sqlite3"]) {
         let setting = Setting {
             program: env!("CARGO_BIN_EXE_service-failover").into(),
             ttl_s: 5,

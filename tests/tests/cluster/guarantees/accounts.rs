@@ -6,8 +6,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use pickbox_tests::cluster::{Cluster, HookRunner, MirrorProcess};
+use pickbox_tests::needs::{ROOT, lacks};
 
-use super::owners::{await_owners, cluster, is_root, owner, with_accounts};
+use super::owners::{await_owners, cluster, owner, with_accounts};
 use crate::failover::pinned::{serve, work};
 use crate::failover::services::stop;
 use crate::support::scripts::change;
@@ -16,10 +17,8 @@ use crate::support::scripts::change;
 const ALICE: u32 = 31500;
 
 /// A cluster whose third host lacks the owner of `app`. `None` without root.
-#[expect(clippy::print_stdout, reason = "says why nothing was tested")]
 fn with_files() -> Option<Cluster> {
-    if !is_root() {
-        println!("skipped: only root gives files away");
+    if lacks(&[ROOT]) {
         return None;
     }
     let cluster = cluster();
@@ -36,6 +35,9 @@ fn add_user(cluster: &Cluster, host: &str, name: &str, id: u32) {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_missing_account_is_a_problem_until_it_is_declared_and_gets_its_database() {
+    if lacks(&["python3"]) {
+        return;
+    }
     let Some(mut cluster) = with_files() else { return };
     let problem = "node3 has no user alice";
     cluster.assert_prints(0, &["status"], 1, &[problem, "--missing-account alice"]);

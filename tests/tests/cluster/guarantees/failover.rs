@@ -8,8 +8,9 @@ use pickbox_admin::node::VersionReport;
 use pickbox_admin::status::Role;
 use pickbox_raft::clock;
 use pickbox_tests::cluster::{Cluster, Load, PATIENCE, Signal, env_number};
+use pickbox_tests::needs::{ROOT, lacks};
 
-use crate::support::hang::{Hang, can_hang};
+use crate::support::hang::Hang;
 
 /// Clients, and the pause of each between two writes.
 const CLIENTS: usize = 4;
@@ -126,8 +127,7 @@ fn a_frozen_leader_answers_nothing_from_the_past() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_leader_whose_disk_hangs_is_replaced() {
-    if !can_hang() {
-        println!("skipped: only root may trace a daemon");
+    if lacks(&[ROOT, "strace"]) {
         return;
     }
     let cluster = Cluster::start(3);

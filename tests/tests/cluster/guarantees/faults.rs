@@ -6,6 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use pickbox_tests::cluster::{Cluster, Kind, Place, env_number, read_tree};
+use pickbox_tests::needs::{ROOT, lacks};
 
 use crate::guarantees::files::noise;
 
@@ -313,8 +314,7 @@ fn a_node_that_was_away_while_a_tree_was_made_catches_up() {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn an_edit_after_a_kill_is_taken_in_another_mount_namespace() {
-    if !rustix::process::geteuid().is_root() {
-        println!("skipped: mount namespaces need root");
+    if lacks(&[ROOT]) {
         return;
     }
     let launcher = ["unshare", "--mount"].map(str::to_owned).to_vec();

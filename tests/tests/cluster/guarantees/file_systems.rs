@@ -6,9 +6,10 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
 use pickbox_tests::cluster::{Cluster, SmallDisk};
+use pickbox_tests::needs::{ROOT, lacks, skip};
 use rustix::fs::{XattrFlags, lgetxattr, lsetxattr};
 
-use crate::disks::places::{edits_arrive, is_root};
+use crate::disks::places::edits_arrive;
 
 /// Where the table is.
 const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/guarantees.md");
@@ -31,21 +32,21 @@ const READER: [u8; 44] = {
 /// Mounts a file system, and says where the folder is on it.
 type Mount = fn(&Path) -> (SmallDisk, PathBuf);
 
-/// By name, what the kernel calls it, and how it is mounted.
-const FILE_SYSTEMS: [(&str, &str, Mount); 6] = [
-    ("ext4", "ext4", |at| whole(SmallDisk::mount(at, 192, &[]), at)),
-    ("XFS", "xfs", |at| whole(SmallDisk::formatted(at, 400, &["mkfs.xfs", "-q"]), at)),
-    ("a subvolume of Btrfs", "btrfs", |at| {
+/// By name, what the kernel calls it, the program that it needs, and how it is mounted.
+const FILE_SYSTEMS: [(&str, &str, &str, Mount); 6] = [
+    ("ext4", "ext4", "mkfs.ext4", |at| whole(SmallDisk::mount(at, 192, &[]), at)),
+    ("XFS", "xfs", "mkfs.xfs", |at| whole(SmallDisk::formatted(at, 400, &["mkfs.xfs", "-q"]), at)),
+    ("a subvolume of Btrfs", "btrfs", "mkfs.btrfs", |at| {
         let disk = SmallDisk::formatted(at, 400, &["mkfs.btrfs", "-q"]);
         let folder = at.join("subvolume");
         crate::disks::places::run("btrfs", &[Path::new("subvolume"), Path::new("create"), &folder]);
         (disk, folder)
     }),
-    ("tmpfs", "tmpfs", |at| {
+    ("tmpfs", "tmpfs", "mount", |at| {
         fs::create_dir(at).unwrap();
         whole(SmallDisk::mounted(at, "mount", &["-t", "tmpfs", "none"]), at)
     }),
-    ("overlay", "overlay", |at| {
+    ("overlay", "overlay", "mount", |at| {
         let layer = |name: &str| {
             let layer = at.with_extension(name);
             fs::create_dir(&layer).unwrap();
@@ -60,7 +61,7 @@ const FILE_SYSTEMS: [(&str, &str, Mount); 6] = [
         fs::create_dir(at).unwrap();
         whole(SmallDisk::mounted(at, "mount", &["-t", "overlay", "-o", &layers, "none"]), at)
     }),
-    ("FUSE (bindfs)", "fuse", |at| {
+    ("FUSE (bindfs)", "fuse", "bindfs", |at| {
         let below = at.with_extension("below");
         fs::create_dir(&below).unwrap();
         fs::create_dir(at).unwrap();
@@ -76,16 +77,19 @@ fn whole(disk: SmallDisk, at: &Path) -> (SmallDisk, PathBuf) {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn each_file_system_does_what_the_manual_says() {
-    if !is_root() {
+    if lacks(&[ROOT]) {
         return;
     }
     let known = fs::read_to_string("/proc/filesystems").unwrap();
     let manual = fs::read_to_string(MANUAL).unwrap();
     let mut missing = Vec::new();
-    for (name, kernels, mount) in FILE_SYSTEMS {
+    for (name, kernels, program, mount) in FILE_SYSTEMS {
         let is_known = known.split_whitespace().any(|word| word == kernels);
         if !is_known || kernels == "fuse" && !Path::new("/dev/fuse").exists() {
-            println!("skipped: this kernel does not know {name}");
+            skip(&format!("this kernel does not know {name}"));
+            continue;
+        }
+        if lacks(&[program]) {
             continue;
         }
         let row = row_of(name, mount);

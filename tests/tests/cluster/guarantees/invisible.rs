@@ -6,10 +6,10 @@ use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, UNIX_EPOCH};
 
 use pickbox_tests::cluster::{Cluster, Place};
+use pickbox_tests::needs::{ROOT, lacks};
 use rustix::fs::{Mode, OFlags};
 
 use crate::guarantees::files::noise;
-use crate::support::hang::can_hang;
 
 /// 2001-01-01. Even `relatime` replaces a time that old at the first read.
 const LONG_AGO_SECS: u32 = 978_307_200;
@@ -72,8 +72,7 @@ fn calls_for_an_open_file(cluster: &Cluster) -> String {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn the_daemon_takes_no_lease_and_no_open_fails() {
-    if !can_hang() {
-        println!("skipped: only root may trace a daemon");
+    if lacks(&[ROOT, "strace"]) {
         return;
     }
     let cluster = traced(&["-e", "trace=fcntl"]);
@@ -91,8 +90,7 @@ fn the_daemon_takes_no_lease_and_no_open_fails() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn without_fanotify_leases_find_writers_and_the_log_says_so() {
-    if !can_hang() {
-        println!("skipped: only root may trace a daemon");
+    if lacks(&[ROOT, "strace"]) {
         return;
     }
     let cluster =

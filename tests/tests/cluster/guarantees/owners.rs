@@ -7,15 +7,11 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use pickbox_tests::cluster::{Cluster, tool_program};
+use pickbox_tests::needs::{ROOT, lacks};
 use rustix::fs::XattrFlags;
 
 /// Somebody with no rights (nobody, on most systems).
 const NOBODY: u32 = 65534;
-
-/// Whether the tests of this file can be done here.
-pub(super) fn is_root() -> bool {
-    rustix::process::geteuid().is_root()
-}
 
 /// What starts a daemon on a host with these users and groups beside those of the system: in a mount
 /// namespace of its own, with other tables.
@@ -80,8 +76,7 @@ pub(super) fn await_owners(cluster: &Cluster, path: &str, wanted: [(u32, u32); 3
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn owners_follow_by_name_and_else_by_number() {
-    if !is_root() {
-        println!("skipped: only root gives files away");
+    if lacks(&[ROOT]) {
         return;
     }
     let cluster = cluster();
@@ -119,8 +114,7 @@ fn owners_follow_by_name_and_else_by_number() {
 #[ignore = "needs built daemons: make test-cluster"]
 fn numeric_owners_and_access_lists_keep_their_numbers() {
     const ACCESS: &str = "system.posix_acl_access";
-    if !is_root() {
-        println!("skipped: only root gives files away");
+    if lacks(&[ROOT]) {
         return;
     }
     let cluster = cluster_with(&["--owners=numeric"]);
@@ -156,8 +150,7 @@ fn numeric_owners_and_access_lists_keep_their_numbers() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_private_file_is_never_seen_as_anything_else() {
-    if !is_root() {
-        println!("skipped: only root gives files away");
+    if lacks(&[ROOT]) {
         return;
     }
     let cluster = cluster();
@@ -208,8 +201,7 @@ fn change_what_is_closed(cluster: &Cluster) {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_daemon_that_is_not_root_leaves_owners_alone() {
-    if !is_root() {
-        println!("skipped: only root gives files away");
+    if lacks(&[ROOT]) {
         return;
     }
     let mut cluster = Cluster::start(2);

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use pickbox_tests::cluster::{Cluster, LOOK_AGAIN, PowerDisk, differences, env_number};
+use pickbox_tests::needs::{ROOT, lacks};
 
 use crate::guarantees::files::noise;
 
@@ -89,8 +90,7 @@ fn seen_elsewhere(
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn power_cuts_lose_and_empty_nothing() {
-    if !rustix::process::geteuid().is_root() {
-        println!("skipped: mounting needs root");
+    if lacks(&[ROOT, "mkfs.ext4"]) {
         return;
     }
     let mut disk = PowerDisk::boot();
@@ -112,8 +112,7 @@ fn power_cuts_lose_and_empty_nothing() {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn a_file_that_was_just_put_back_survives_a_power_cut() {
-    if !rustix::process::geteuid().is_root() {
-        println!("skipped: mounting needs root");
+    if lacks(&[ROOT, "mkfs.ext4"]) {
         return;
     }
     let mut disk = PowerDisk::boot();

@@ -3,6 +3,7 @@
 use std::fs;
 
 use pickbox_tests::cluster::{Cluster, OpenFile, Place};
+use pickbox_tests::needs::lacks;
 
 use crate::support::scripts::{change, run};
 
@@ -127,6 +128,9 @@ fn an_undo_in_the_first_hour_keeps_the_files_that_the_cluster_began_with() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn an_undo_takes_back_all_of_a_repository_or_nothing_of_it() {
+    if lacks(&["git"]) {
+        return;
+    }
     let cluster = Cluster::start(2);
     let commit = |node, name: &str| {
         let git = "git -C repo -c user.name=t -c user.email=t@example.org";

@@ -4,8 +4,8 @@ use std::fs;
 
 use pickbox_store::content_id::ContentId;
 use pickbox_tests::cluster::{Cluster, SmallDisk, env_number};
+use pickbox_tests::needs::{ROOT, lacks};
 
-use crate::disks::places::is_root;
 use crate::guarantees::files::noise;
 
 const MIB: usize = 1 << 20;
@@ -49,8 +49,8 @@ fn has_object(cluster: &Cluster, node: usize, data: &[u8]) -> bool {
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn a_snapshot_survives_whole_disks_of_changes_and_the_loss_of_any_node() {
     const BUSY_MIB: usize = 20;
-    if !is_root() {
-        return println!("skipped: mounting needs root");
+    if lacks(&[ROOT, "mkfs.ext4"]) {
+        return;
     }
     let mut cluster = Cluster::start(3);
     let _disks = on_small_disks(&mut cluster, &[0, 1, 2]);
@@ -106,8 +106,8 @@ fn a_snapshot_survives_whole_disks_of_changes_and_the_loss_of_any_node() {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn snapshots_that_fill_a_disk_raise_an_alarm_until_they_are_deleted() {
-    if !is_root() {
-        return println!("skipped: mounting needs root");
+    if lacks(&[ROOT, "mkfs.ext4"]) {
+        return;
     }
     let mut cluster = Cluster::start(1);
     let _disk = on_small_disks(&mut cluster, &[0]);

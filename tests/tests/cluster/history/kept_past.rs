@@ -1,14 +1,14 @@
 //! The past on full disks, and on hosts that are replaced. Mounting needs root.
 
 use pickbox_tests::cluster::{Cluster, SmallDisk};
-use rustix::process::geteuid;
+use pickbox_tests::needs::{ROOT, lacks};
 
 use crate::guarantees::files::noise;
 use crate::support::scripts::{change, run};
 
 /// Three nodes, each on a disk of its own; `None` for a user who cannot mount.
 fn on_small_disks(mebibytes: u64) -> Option<(Cluster, [SmallDisk; 3])> {
-    if !geteuid().is_root() {
+    if lacks(&[ROOT, "mkfs.ext4"]) {
         return None;
     }
     let mut cluster = Cluster::start(3);
@@ -25,9 +25,7 @@ fn on_small_disks(mebibytes: u64) -> Option<(Cluster, [SmallDisk; 3])> {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn on_full_disks_the_past_is_read_and_a_snapshot_is_deleted() {
-    let Some((cluster, disks)) = on_small_disks(400) else {
-        return println!("skipped: mounting needs root");
-    };
+    let Some((cluster, disks)) = on_small_disks(400) else { return };
     cluster.write(0, "large", noise(1, 80 << 20));
     change(
         &cluster,
@@ -57,9 +55,7 @@ fn on_full_disks_the_past_is_read_and_a_snapshot_is_deleted() {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn a_restore_that_does_not_fit_changes_nothing() {
-    let Some((cluster, _disks)) = on_small_disks(256) else {
-        return println!("skipped: mounting needs root");
-    };
+    let Some((cluster, _disks)) = on_small_disks(256) else { return };
     // The snapshot has these bytes once, and the folder needs them for each file.
     cluster.write(0, "0", noise(2, 12 << 20));
     change(&cluster, 0, "for n in {1..7}; do cp 0 $n; done; echo 1 >page");

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use pickbox_tests::cluster::{Cluster, differences, read_tree, read_whole_tree};
 use pickbox_tests::lone_writer::{Recording, record};
+use pickbox_tests::needs::lacks;
 use serde_json::Value;
 
 use crate::guarantees::files::noise;
@@ -55,6 +56,9 @@ fn ls_stat_and_get_print_what_they_printed_then() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_diff_lists_every_change_and_applies_as_a_patch() {
+    if lacks(&["git", "patch"]) {
+        return;
+    }
     let cluster = Cluster::start(3);
     let before = r"mkdir -p site/blog; cd site; seq 30 >edited; seq 9 >blog/post; echo 1 >blog/kept; echo x >'two words'
         echo 1 >run; echo gone >gone; : >empty; ln -s edited link; echo a >log; printf 'a\r\nb' >$'caf\xe9'";
@@ -134,6 +138,9 @@ fn an_export_has_unusual_files_whole() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn holes_and_odd_names_come_out_of_an_archive_whoever_unpacks_it() {
+    if lacks(&["bsdtar"]) {
+        return;
+    }
     let cluster = Cluster::start(1);
     let files = r"long=$(printf 'directory/%.0s' {1..11}); mkdir -p $long; echo x >$long$'caf\xe9'
         for name in image bär $'b\xe4r' $long/image; do echo a >$name; truncate -s 20M $name; echo z >>$name; done

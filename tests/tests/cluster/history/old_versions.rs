@@ -6,12 +6,12 @@ use std::path::PathBuf;
 
 use pickbox_store::content_id::ContentId;
 use pickbox_tests::cluster::{Cluster, PowerDisk, SmallDisk};
+use pickbox_tests::needs::{ROOT, lacks};
 use pickbox_tests::sqlite_transactions::SqliteShell;
 
 use crate::guarantees::files::noise;
 use crate::guarantees::power::cut_and_restart;
 use crate::locks::{await_file, finish, start};
-use crate::may_mount;
 
 fn object(cluster: &Cluster, node: usize, bytes: &[u8]) -> PathBuf {
     let hash = ContentId::of(bytes).to_string();
@@ -45,7 +45,7 @@ fn damage(path: PathBuf) {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn each_reader_passes_over_a_damaged_version_also_with_reflinks() {
-    if !may_mount() {
+    if lacks(&[ROOT, "mkfs.xfs"]) {
         return;
     }
     let mut cluster = Cluster::start(3);
@@ -69,7 +69,7 @@ fn each_reader_passes_over_a_damaged_version_also_with_reflinks() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_node_repairs_its_old_versions_after_a_power_cut() {
-    if !may_mount() {
+    if lacks(&[ROOT, "mkfs.ext4"]) {
         return;
     }
     let mut disk = PowerDisk::boot();
@@ -84,7 +84,7 @@ fn a_node_repairs_its_old_versions_after_a_power_cut() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_copied_snapshot_is_durable_when_the_command_returns() {
-    if !may_mount() {
+    if lacks(&[ROOT, "mkfs.ext4"]) {
         return;
     }
     let mut disk = PowerDisk::boot();
@@ -103,6 +103,9 @@ fn a_copied_snapshot_is_durable_when_the_command_returns() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_slow_export_has_the_busy_database_of_its_moment() {
+    if lacks(&["sqlite3"]) {
+        return;
+    }
     let cluster = Cluster::start(2);
     (0..8).for_each(|it| cluster.write(0, &format!("{it}.bin"), noise(it, 1 << 20)));
     let mut database = SqliteShell::open(&cluster.path(0, "shop.db"));
@@ -126,7 +129,7 @@ fn a_slow_export_has_the_busy_database_of_its_moment() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn the_history_gives_way_under_a_quota_only_if_that_helps() {
-    if !may_mount() {
+    if lacks(&[ROOT, "mkfs.btrfs"]) {
         return;
     }
     let mut cluster = Cluster::start(2);

@@ -3,6 +3,7 @@
 use std::fs;
 
 use pickbox_tests::cluster::{Cluster, SmallDisk};
+use pickbox_tests::needs::{ROOT, lacks};
 use serde_json::Value;
 
 use crate::guarantees::files::noise;
@@ -26,7 +27,7 @@ const TENTH: &str = "48M";
 
 /// Two nodes on small disks with the files; `None` without root.
 fn small_cluster(history_size: &str) -> Option<(Cluster, Vec<SmallDisk>)> {
-    if !rustix::process::geteuid().is_root() {
+    if lacks(&[ROOT, "mkfs.ext4"]) {
         return None;
     }
     let mut cluster = Cluster::start(2);
@@ -98,10 +99,7 @@ fn take_back(cluster: &Cluster) {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn all_overwritten_files_come_back_with_two_commands() {
-    let Some((mut cluster, _disks)) = small_cluster(TENTH) else {
-        println!("skipped: mounting needs root");
-        return;
-    };
+    let Some((mut cluster, _disks)) = small_cluster(TENTH) else { return };
     let overwrite = |cluster: &Cluster, number: usize| match number % 8 {
         0 => cluster.write(1, &name(number), ""),
         1 | 2 => {
@@ -133,10 +131,7 @@ fn all_overwritten_files_come_back_with_two_commands() {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn files_that_are_replaced_under_other_names_come_back_and_deployments_pass() {
-    let Some((cluster, _disks)) = small_cluster(TENTH) else {
-        println!("skipped: mounting needs root");
-        return;
-    };
+    let Some((cluster, _disks)) = small_cluster(TENTH) else { return };
     // A folder in which the deletions are too few for the mass-deletion check.
     fs::create_dir(cluster.path(0, "small")).unwrap();
     (0..400).for_each(|number| cluster.write(0, &format!("small/{number}"), format!("{number}")));
@@ -179,10 +174,7 @@ fn files_that_are_replaced_under_other_names_come_back_and_deployments_pass() {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn the_history_borrows_free_space_before_anything_is_held() {
-    let Some((cluster, _disks)) = small_cluster("auto") else {
-        println!("skipped: mounting needs root");
-        return;
-    };
+    let Some((cluster, _disks)) = small_cluster("auto") else { return };
     let before = format!("@{}", cluster.pickbox(1, &["flush"]).0.trim());
     // They take more than a tenth of the disk.
     (0..135).for_each(|number| cluster.write(1, &name(number), ""));

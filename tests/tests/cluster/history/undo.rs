@@ -5,6 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
 use pickbox_tests::cluster::{Cluster, Tree, differences, read_whole_tree, tool_program};
+use pickbox_tests::needs::{ROOT, lacks};
 
 use crate::guarantees::files::noise;
 
@@ -79,7 +80,7 @@ fn an_exact_restore_gives_the_former_tree_and_can_be_undone() {
     let at = shell(&cluster, 0, SITE);
     let (good, archive) = (tree(&cluster), export(&cluster));
     shell(&cluster, 1, MISTAKES);
-    if rustix::process::geteuid().is_root() {
+    if !lacks(&[ROOT]) {
         shell(&cluster, 1, "echo 2 > rewritten; chown 65534:65534 *written site/two site/moved");
     }
     let key = cluster.path(1, "site/key");

@@ -9,7 +9,7 @@ use pickbox_tests::cluster::{
     Cluster, HookRunner, MirrorProcess, Signal, differences, full_or_quick, read_whole_tree,
     tool_program,
 };
-use rustix::process::geteuid;
+use pickbox_tests::needs::{ROOT, lacks};
 
 use crate::guarantees::files::noise;
 use crate::support::scripts::{change, run};
@@ -145,8 +145,8 @@ fn a_hook_follows_its_path_through_a_link() {
 #[test]
 #[ignore = "real daemons"]
 fn all_copies_have_the_access_lists_of_a_cluster_with_numeric_owners() {
-    if !geteuid().is_root() {
-        return println!("skipped: owners need root");
+    if lacks(&[ROOT, "setfacl"]) {
+        return;
     }
     let cluster = Cluster::start_with(1, &["--owners=numeric"]);
     change(

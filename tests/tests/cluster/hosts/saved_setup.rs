@@ -1,5 +1,7 @@
 //! `pickbox host save` and `apply`, as far as they work without systemd. `make test-replace` has the rest.
 
+use pickbox_tests::needs::lacks;
+
 use crate::support::two_folders::TwoFolders;
 
 const RULES: &str = "pickbox rule list --folder html; pickbox snapshot schedule --folder html";
@@ -14,6 +16,9 @@ fn start() -> Option<TwoFolders> {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn hooks_and_directories_come_back_and_the_rules_stay() {
+    if lacks(&["setfacl"]) {
+        return;
+    }
     let Some(mut host) = start() else { return };
     host.must("pickbox hook serve 2>hooks.log &");
     for line in [

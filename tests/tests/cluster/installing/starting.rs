@@ -4,8 +4,7 @@
 use std::process::{Command, Stdio};
 
 use pickbox_tests::cluster::{daemon_program, tool_program};
-
-use crate::support::hang::can_hang;
+use pickbox_tests::needs::{ROOT, lacks};
 
 /// `up FLAGS` starts a daemon and waits until a command without `--addr` reaches it; `down` stops it.
 const PRELUDE: &str = r#"
@@ -19,10 +18,8 @@ node="--config none --node-id a --port 8001 --data-dir data/a --bootstrap"
 "#;
 
 /// Runs a script and returns its output; `None` without root. Its processes end with it.
-#[expect(clippy::print_stdout, reason = "says why nothing was tested")]
 fn run(script: &str) -> Option<String> {
-    if !can_hang() {
-        println!("skipped: namespaces and tracing need root");
+    if lacks(&[ROOT, "ip"]) {
         return None;
     }
     let root = tempfile::tempdir().unwrap();
@@ -68,6 +65,9 @@ fn a_relative_path_in_the_settings_starts_the_node_that_has_state() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_kernel_without_openat2_is_named_by_the_daemon_and_the_doctor() {
+    if lacks(&["strace"]) {
+        return;
+    }
     let script = r#"
         old() { strace -f -o /dev/null -e trace=openat2 -e inject=openat2:error=ENOSYS "$@" || echo "exit $?"; }
         old "$PICKBOXD" $node; old "$PICKBOX" doctor --config none; test ! -e data"#;

@@ -7,7 +7,7 @@ use std::time::UNIX_EPOCH;
 
 use pickbox_store::scrub::ScrubReport;
 use pickbox_tests::cluster::{Cluster, SmallDisk, tool_program};
-use rustix::process::geteuid;
+use pickbox_tests::needs::{ROOT, lacks, skip};
 
 use crate::guarantees::files::noise;
 
@@ -181,8 +181,8 @@ fn a_slow_transfer_is_shown_and_holds_up_no_other_node() {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn rot_on_the_device_is_repaired_and_does_not_spread() {
-    if !geteuid().is_root() {
-        return println!("skipped: mounting needs root");
+    if lacks(&[ROOT, "mkfs.ext4"]) {
+        return;
     }
     let mut cluster = Cluster::start(3);
     let disk = SmallDisk::mount(&cluster.root().join("small"), 300, &["-b4096"]);
@@ -227,8 +227,8 @@ fn rot_on_the_device_is_repaired_and_does_not_spread() {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn a_file_that_no_majority_can_hold_is_named_and_does_not_travel() {
-    if !geteuid().is_root() {
-        return println!("skipped: mounting needs root");
+    if lacks(&[ROOT, "mkfs.ext4"]) {
+        return;
     }
     let mut cluster = Cluster::start(3);
     let disk = SmallDisk::mount(&cluster.root().join("small"), 250, &[]);
@@ -248,10 +248,10 @@ fn a_file_that_no_majority_can_hold_is_named_and_does_not_travel() {
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn versions_share_their_blocks_where_there_are_reflinks() {
     if !fs::read_to_string("/proc/filesystems").unwrap().contains("xfs") {
-        return println!("skipped: this kernel does not know XFS");
+        return skip("this kernel does not know XFS");
     }
-    if !geteuid().is_root() {
-        return println!("skipped: mounting needs root");
+    if lacks(&[ROOT, "mkfs.xfs"]) {
+        return;
     }
     let mut cluster = Cluster::start(3);
     let disk = SmallDisk::formatted(&cluster.root().join("xfs"), 4_000, &["mkfs.xfs", "-q"]);

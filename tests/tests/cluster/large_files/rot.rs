@@ -8,8 +8,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use pickbox_store::content_id::ContentId;
 use pickbox_tests::cluster::{Cluster, SmallDisk, tool_program};
+use pickbox_tests::needs::{ROOT, lacks, skip};
 use rustix::fs::{Advice, fadvise};
-use rustix::process::geteuid;
 
 use crate::guarantees::files::noise;
 
@@ -105,8 +105,8 @@ fn rename_and_link(cluster: &Cluster) {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn rot_spreads_through_no_rename_link_or_read() {
-    if !geteuid().is_root() {
-        return println!("skipped: mounting needs root");
+    if lacks(&[ROOT, "mkfs.ext4"]) {
+        return;
     }
     let format = ["mkfs.ext4", "-q", "-F", "-b4096"];
     let (cluster, disk) = cluster_with(&format, &["over", "target", "link", "read"]);
@@ -129,8 +129,8 @@ fn rot_spreads_through_no_rename_link_or_read() {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn rot_spreads_through_no_link_from_outside() {
-    if !geteuid().is_root() {
-        return println!("skipped: mounting needs root");
+    if lacks(&[ROOT, "mkfs.ext4"]) {
+        return;
     }
     let (mut cluster, disk) = cluster_with(&["mkfs.ext4", "-q", "-F", "-b4096"], &["photo"]);
     // A start reads the files again that changed in the last 15 s before the stop.
@@ -154,11 +154,11 @@ fn rot_spreads_through_no_link_from_outside() {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn an_unreadable_file_is_repaired_whoever_finds_it() {
-    if !geteuid().is_root() {
-        return println!("skipped: mounting needs root");
+    if lacks(&[ROOT, "mkfs.btrfs"]) {
+        return;
     }
     if !fs::read_to_string("/proc/filesystems").unwrap().contains("btrfs") {
-        return println!("skipped: this kernel does not know Btrfs");
+        return skip("this kernel does not know Btrfs");
     }
     let words = ["over", "link", "read", "scrub", "target", "old"];
     let (cluster, _disk) = cluster_with(&["mkfs.btrfs", "-q"], &words);

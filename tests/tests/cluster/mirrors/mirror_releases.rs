@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use pickbox_tests::cluster::{Cluster, MirrorProcess, env_number, free_pair};
+use pickbox_tests::needs::lacks;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use crate::support::scripts::{change, run};
@@ -128,18 +129,27 @@ fn exchange(cluster: &Cluster, _: u32) {
 #[test]
 #[ignore = "real daemons"]
 fn no_request_fails_while_a_directory_is_exchanged() {
+    if lacks(&["nginx"]) {
+        return;
+    }
     deploy(["site", "www", "site/next"], release_count(), exchange);
 }
 
 #[test]
 #[ignore = "real daemons"]
 fn no_request_fails_while_the_mirrored_directory_is_exchanged() {
+    if lacks(&["nginx"]) {
+        return;
+    }
     deploy(["site/www", "", "site/next"], release_count(), exchange);
 }
 
 #[test]
 #[ignore = "real daemons"]
 fn no_request_fails_while_a_link_is_switched() {
+    if lacks(&["nginx"]) {
+        return;
+    }
     deploy(["site", "current", "site/next"], release_count(), |cluster, release| {
         let old = release.saturating_sub(2);
         let script = format!(
@@ -153,6 +163,9 @@ fn no_request_fails_while_a_link_is_switched() {
 #[test]
 #[ignore = "real daemons"]
 fn no_request_fails_between_two_renames() {
+    if lacks(&["nginx"]) {
+        return;
+    }
     for [source, served] in [["site", "www"], ["site/www", ""]] {
         deploy([source, served, "next"], 5, |cluster, _| {
             change(

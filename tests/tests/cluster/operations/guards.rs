@@ -6,15 +6,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use pickbox_tests::cluster::Cluster;
+use pickbox_tests::needs::{ROOT, lacks};
 
 fn run(program: &str, arguments: &[&str]) {
     let output = Command::new(program).args(arguments).output();
     let output = output.unwrap_or_else(|error| panic!("{program}: {error}; see `make setup`"));
     assert!(output.status.success(), "{program} {arguments:?}: {output:?}");
-}
-
-fn is_root() -> bool {
-    rustix::process::geteuid().is_root()
 }
 
 /// Something mounted at a path, until the end of the test.
@@ -119,8 +116,7 @@ fn an_emptied_folder_is_held_until_somebody_decides() {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn what_is_mounted_over_the_folder_is_not_the_folder() {
-    if !is_root() {
-        println!("skipped: mounting needs root");
+    if lacks(&[ROOT, "mkfs.ext4"]) {
         return;
     }
     let cluster = Cluster::start(3);
@@ -148,8 +144,7 @@ fn what_is_mounted_over_the_folder_is_not_the_folder() {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn a_folder_that_is_unmounted_is_gone_on_with_when_it_is_back() {
-    if !is_root() {
-        println!("skipped: mounting needs root");
+    if lacks(&[ROOT, "mkfs.ext4"]) {
         return;
     }
     let mut cluster = Cluster::start(3);

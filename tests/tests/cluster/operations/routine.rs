@@ -5,6 +5,7 @@ use std::io::Write;
 use std::os::unix::fs::MetadataExt;
 
 use pickbox_tests::cluster::{Cluster, MirrorProcess, Signal};
+use pickbox_tests::needs::{ROOT, lacks};
 use pickbox_tests::sqlite_transactions::SqliteShell;
 
 use crate::locks::{finish, start};
@@ -138,6 +139,9 @@ fn a_copied_snapshot_does_not_rely_on_a_damaged_copy() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn an_export_from_a_mirror_has_a_database_that_is_written_in_place_meanwhile() {
+    if lacks(&["sqlite3"]) {
+        return;
+    }
     let cluster = Cluster::start(1);
     let mut mirror = MirrorProcess::new(&cluster, "edge", "/");
     mirror.start(&[]);
@@ -164,6 +168,9 @@ fn an_export_from_a_mirror_has_a_database_that_is_written_in_place_meanwhile() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_database_that_waits_for_a_connection_stops_only_its_own_locks() {
+    if lacks(&["sqlite3"]) {
+        return;
+    }
     let cluster = Cluster::start(2);
     run(
         &cluster,
@@ -237,6 +244,9 @@ fn a_lock_only_warns_of_the_open_file_of_another_program() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_pushed_ref_never_arrives_before_its_objects() {
+    if lacks(&["git"]) {
+        return;
+    }
     let cluster = Cluster::start(3);
     let commit =
         "git -C work -c user.name=t -c user.email=t@example.org commit -q --allow-empty -m next";
@@ -265,6 +275,9 @@ fn a_pushed_ref_never_arrives_before_its_objects() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_slow_write_into_a_database_fails_no_query_and_stops_no_other_file() {
+    if lacks(&[ROOT, "sqlite3", "strace"]) {
+        return;
+    }
     let cluster = Cluster::start(2);
     run(&cluster, 0, "sqlite3 $F/db 'pragma journal_mode=wal; create table t(x)'; $P sync $A");
     let mut reader = SqliteShell::open(&cluster.path(1, "db"));

@@ -12,6 +12,7 @@ use std::process::{Child, Command, Output, Stdio};
 use pickbox_admin::join_tokens::TokenReport;
 use pickbox_admin::status::MemberRole;
 use pickbox_tests::cluster::{Cluster, Signal, tool_program};
+use pickbox_tests::needs::{ROOT, lacks};
 use rustix::process::{Pid, kill_process};
 use sha2::{Digest as _, Sha256};
 
@@ -19,17 +20,6 @@ use crate::security::secrets::{Secret, hex, talkative, without_zeros};
 
 /// Somebody with no rights (nobody, on most systems).
 const NOBODY: u32 = 65534;
-
-/// Whether these tests can run. Says why not.
-fn can_run() -> bool {
-    let is_root = rustix::process::geteuid().is_root();
-    if !is_root {
-        // Past what catches the output of a test.
-        let why_not = "only root can start daemons of another user";
-        let _ = writeln!(std::io::stderr(), "skipped: {why_not}");
-    }
-    is_root
-}
 
 fn cluster_for_strangers(count: usize) -> Cluster {
     let cluster = Cluster::start(count);
@@ -121,7 +111,7 @@ fn gets_in(cluster: &mut Cluster, node: usize) {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_token_lets_one_node_in_once() {
-    if !can_run() {
+    if lacks(&[ROOT]) {
         return;
     }
     let mut cluster = cluster_for_strangers(1);
@@ -167,7 +157,7 @@ fn a_token_lets_one_node_in_once() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_member_s_place_is_taken_with_a_token_for_its_name_only() {
-    if !can_run() {
+    if lacks(&[ROOT]) {
         return;
     }
     let mut cluster = cluster_for_strangers(2);
@@ -221,7 +211,7 @@ fn a_member_s_place_is_taken_with_a_token_for_its_name_only() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_token_outlives_the_leader_that_made_it_valid() {
-    if !can_run() {
+    if lacks(&[ROOT]) {
         return;
     }
     let mut cluster = cluster_for_strangers(3);
@@ -249,7 +239,7 @@ fn a_token_outlives_the_leader_that_made_it_valid() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn of_two_with_one_token_one_gets_in() {
-    if !can_run() {
+    if lacks(&[ROOT]) {
         return;
     }
     let mut cluster = cluster_for_strangers(3);
@@ -291,7 +281,7 @@ fn end(child: &mut Child) {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_token_is_read_from_standard_input() {
-    if !can_run() {
+    if lacks(&[ROOT]) {
         return;
     }
     let mut cluster = cluster_for_strangers(1);
@@ -318,7 +308,7 @@ fn a_token_is_read_from_standard_input() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn the_secret_of_a_token_is_in_its_line_only() {
-    if !can_run() {
+    if lacks(&[ROOT]) {
         return;
     }
     let mut cluster = talkative("canary-Admin+Token/77aa55");
@@ -390,7 +380,7 @@ fn secrets_of(line: &str) -> [Secret; 3] {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_lost_node_comes_back_with_a_token() {
-    if !can_run() {
+    if lacks(&[ROOT]) {
         return;
     }
     let mut cluster = cluster_for_strangers(2);

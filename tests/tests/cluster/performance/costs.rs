@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use pickbox_tests::cluster::{Cluster, Place};
+use pickbox_tests::needs::{ROOT, lacks};
 
 use crate::guarantees::files::noise;
 
@@ -75,8 +76,7 @@ fn a_restart_takes_few_calls_for_a_directory() {
         ("getdents64", 21),
         ("inotify_add_watch", 11),
     ];
-    if !rustix::process::geteuid().is_root() {
-        println!("skipped: only root may trace a daemon");
+    if lacks(&[ROOT, "strace"]) {
         return;
     }
     let temp = tempfile::Builder::new().prefix("pickbox-test-").tempdir().unwrap();
@@ -103,8 +103,7 @@ fn a_restart_takes_few_calls_for_a_directory() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_file_of_a_burst_takes_few_calls_messages_and_bytes() {
-    if !rustix::process::geteuid().is_root() {
-        println!("skipped: only root may trace a daemon");
+    if lacks(&[ROOT, "strace"]) {
         return;
     }
     let temp = tempfile::Builder::new().prefix("pickbox-test-").tempdir().unwrap();

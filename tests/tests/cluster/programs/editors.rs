@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use pickbox_tests::cluster::{Cluster, node_count};
+use pickbox_tests::needs::lacks;
 
 /// Runs a command in a directory; its output is shown when it fails.
 pub(crate) fn run(directory: &Path, program: &str, arguments: &[&str]) -> String {
@@ -25,6 +26,9 @@ pub(crate) fn run(directory: &Path, program: &str, arguments: &[&str]) -> String
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn vim_saves() {
+    if lacks(&["vim"]) {
+        return;
+    }
     let cluster = Cluster::start_default();
     cluster.write(0, "notes.txt", "first\n");
     cluster.await_content("notes.txt", "first\n");
@@ -64,6 +68,9 @@ fn vim_saves() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn nano_saves() {
+    if lacks(&["nano", "script"]) {
+        return;
+    }
     let cluster = Cluster::start_default();
     cluster.write(0, "notes.txt", "first\n");
     cluster.await_content("notes.txt", "first\n");
@@ -108,6 +115,9 @@ fn sed_edits_in_place() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_git_repository_is_sound_on_every_node() {
+    if lacks(&["git"]) {
+        return;
+    }
     // A checkout that moves hundreds of files is a mass deletion to whom it may concern.
     let cluster = Cluster::start_with(node_count(), &["--hold-deletes=off"]);
     let origin = cluster.root().join("origin");

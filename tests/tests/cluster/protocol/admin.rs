@@ -9,10 +9,14 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use pickbox_admin::node::VersionReport;
 use pickbox_tests::cluster::{Cluster, PATIENCE, tool_program};
+use pickbox_tests::needs::lacks;
 
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn nc_asks_for_the_status_and_returns() {
+    if lacks(&["nc"]) {
+        return;
+    }
     let cluster = Cluster::start_default();
     let port = cluster.daemon(1).admin_port.to_string();
     let mut nc = Command::new("nc")

@@ -7,6 +7,7 @@ use std::net::TcpListener;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use pickbox_tests::cluster::{Cluster, PATIENCE};
+use pickbox_tests::needs::lacks;
 
 use super::host::WebHost;
 
@@ -50,6 +51,9 @@ fn mails(host: &WebHost) -> Vec<(String, String)> {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_conflict_is_mailed_and_posted_and_any_text_arrives_intact() {
+    if lacks(&["curl", "jq"]) {
+        return;
+    }
     let cluster = Cluster::start(2);
     let mut host = WebHost::all(&cluster).remove(0);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

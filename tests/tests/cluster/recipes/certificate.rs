@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use pickbox_tests::cluster::{Cluster, free};
+use pickbox_tests::needs::lacks;
 
 use super::host::WebHost;
 
@@ -25,6 +26,9 @@ fn renew(host: &WebHost, number: u32) {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_renewed_certificate_goes_live_only_with_its_key() {
+    if lacks(&["nginx", "openssl", "pgrep"]) {
+        return;
+    }
     let cluster = Cluster::start(2);
     let (mut hosts, ports) = (WebHost::all(&cluster), [free(), free()]);
     renew(&hosts[0], 1);

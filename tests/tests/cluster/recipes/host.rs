@@ -10,9 +10,10 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use pickbox_tests::cluster::{Cluster, PATIENCE, free, tool_program};
+use pickbox_tests::needs::find;
 use pickbox_tests::sources;
 
-use crate::conflicts::web_server::{WebProcess, system_program};
+use crate::conflicts::web_server::WebProcess;
 
 /// The quiet time of all hooks.
 pub(super) const QUIET: Duration = Duration::from_millis(100);
@@ -109,9 +110,12 @@ impl WebHost {
             symlink(&program, self.path("usr/local/bin").join(program.file_name().unwrap()))
                 .unwrap();
         }
-        for name in NGINX_FILES {
-            fs::copy(Path::new("/etc/nginx").join(name), self.path("etc/nginx").join(name))
-                .unwrap();
+        // Some recipes run without nginx.
+        if find("nginx").is_some() {
+            for name in NGINX_FILES {
+                fs::copy(Path::new("/etc/nginx").join(name), self.path("etc/nginx").join(name))
+                    .unwrap();
+            }
         }
         self.write("etc/nginx/nginx.conf", &self.for_nginx(NGINX_CONF));
         let kinds = ["client_body", "fastcgi", "proxy", "uwsgi", "scgi"];
@@ -241,7 +245,7 @@ impl WebHost {
              process_control_timeout = 1s\n[www]\nuser = www-data\ngroup = www-data\n\
              listen = /run/php/php-fpm.sock\nlisten.mode = 0666\npm = static\npm.max_children = 1\n";
         self.write("etc/php.conf", &self.relocate(settings, self.top.to_str().unwrap()));
-        let mut command = self.command(system_program("php-fpm"));
+        let mut command = self.command(find("php-fpm").unwrap());
         command.arg("--fpm-config").arg(self.path("etc/php.conf"));
         let php = WebProcess(self.start(&mut command, "php"));
         // PHP's own pid file would be missing for a moment in each reload.

@@ -5,6 +5,7 @@ use std::net::TcpListener;
 use std::os::unix::fs::symlink;
 
 use pickbox_tests::cluster::Cluster;
+use pickbox_tests::needs::lacks;
 
 use super::host::{KilledOnDrop, WebHost};
 use crate::conflicts::web_server::WebProcess;
@@ -56,6 +57,9 @@ pub(super) fn install(
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_debian_site_with_php_is_served_after_the_recipe_and_after_each_failure_of_it() {
+    if lacks(&["nginx", "pgrep", "php-fpm"]) {
+        return;
+    }
     let cluster = Cluster::start(2);
     let hosts = WebHost::all(&cluster);
     let mut services = Vec::new();
@@ -97,6 +101,9 @@ fn a_debian_site_with_php_is_served_after_the_recipe_and_after_each_failure_of_i
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_site_that_nginx_rejects_is_taken_out_again() {
+    if lacks(&["nginx", "pgrep"]) {
+        return;
+    }
     let cluster = Cluster::start(1);
     let host = &WebHost::all(&cluster)[0];
     let _nginx = host.start_nginx(&cluster);
@@ -118,6 +125,9 @@ fn a_site_that_nginx_rejects_is_taken_out_again() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn an_edit_is_served_and_a_typo_or_a_failed_reload_is_reported() {
+    if lacks(&["nginx", "pgrep"]) {
+        return;
+    }
     let cluster = Cluster::start(2);
     let hosts = WebHost::all(&cluster);
     let services = install(&cluster, &hosts);
@@ -150,6 +160,9 @@ fn an_edit_is_served_and_a_typo_or_a_failed_reload_is_reported() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn after_the_removal_nginx_has_the_last_edit_and_reads_its_usual_files() {
+    if lacks(&["nginx", "pgrep"]) {
+        return;
+    }
     let cluster = Cluster::start(1);
     let hosts = WebHost::all(&cluster);
     let (host, _services) = (&hosts[0], install(&cluster, &hosts));

@@ -1,12 +1,16 @@
 //! `examples/release`.
 
 use pickbox_tests::cluster::Cluster;
+use pickbox_tests::needs::lacks;
 
 use super::host::WebHost;
 
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn only_a_whole_release_that_works_is_served() {
+    if lacks(&["curl", "nginx", "pgrep", "php", "php-fpm", "rsync"]) {
+        return;
+    }
     let cluster = Cluster::start(2);
     let hosts = WebHost::all(&cluster);
     let mut services = Vec::new();

@@ -3,6 +3,7 @@
 use std::fs;
 
 use pickbox_tests::cluster::{Cluster, env_number, free};
+use pickbox_tests::needs::lacks;
 
 use super::host::{WORKERS, WebHost};
 use crate::conflicts::web_server::WebProcess;
@@ -64,6 +65,9 @@ fn assert_all_reads_succeed(hosts: &[WebHost]) {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn no_read_misses_an_upload_when_the_application_waits() {
+    if lacks(&["nginx", "pgrep", "php-fpm"]) {
+        return;
+    }
     let cluster = Cluster::start(3);
     let mut hosts = WebHost::all(&cluster);
     for host in &mut hosts {
@@ -78,6 +82,9 @@ fn no_read_misses_an_upload_when_the_application_waits() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn uploads_succeed_while_one_of_two_servers_is_dead() {
+    if lacks(&["nginx", "pgrep", "php-fpm"]) {
+        return;
+    }
     let mut cluster = Cluster::start(2);
     let hosts = WebHost::all(&cluster);
     let _services = install(&cluster, &hosts, "The application waits");
@@ -97,6 +104,9 @@ fn uploads_succeed_while_one_of_two_servers_is_dead() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn no_read_misses_an_upload_when_nginx_asks_the_other_hosts() {
+    if lacks(&["nginx", "pgrep", "php-fpm"]) {
+        return;
+    }
     let cluster = Cluster::start(3);
     let (mut hosts, ports) = (WebHost::all(&cluster), [free(), free(), free()]);
     for (host, own) in hosts.iter_mut().zip(ports) {
@@ -132,6 +142,9 @@ fn no_read_misses_an_upload_when_nginx_asks_the_other_hosts() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn uploads_need_no_daemon_after_the_recipe_is_removed() {
+    if lacks(&["nginx", "pgrep", "php-fpm"]) {
+        return;
+    }
     let mut cluster = Cluster::start(1);
     let hosts = WebHost::all(&cluster);
     let _services = install(&cluster, &hosts, "The application waits");

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use pickbox_store::pattern::Pattern;
 use pickbox_tests::cluster::Cluster;
+use pickbox_tests::needs::lacks;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 
@@ -83,6 +84,9 @@ fn all_conflicts_of_a_directory_are_resolved_by_time_or_by_node() {
 #[test]
 #[ignore = "needs git: make test-cluster"]
 fn a_pattern_covers_the_files_that_git_ignores_for_it() {
+    if lacks(&["git"]) {
+        return;
+    }
     let top = tempfile::tempdir().unwrap();
     let git = |words: &[&str]| {
         let output = Command::new("git").args(words).current_dir(&top).output().unwrap();

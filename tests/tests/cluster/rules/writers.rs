@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 
 use pickbox_tests::cluster::{Cluster, differences};
+use pickbox_tests::needs::lacks;
 use pickbox_tests::sqlite_transactions::SqliteShell;
 
 use crate::guarantees::files::noise;
@@ -142,6 +143,9 @@ fn two_servers_change_the_writer_by_hand() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_database_is_kept_whole_when_its_program_on_another_host_dies() {
+    if lacks(&["sqlite3"]) {
+        return;
+    }
     let cluster = site(2);
     for mode in ["wal", "delete"] {
         let path = format!("apps/site/{mode}.db");

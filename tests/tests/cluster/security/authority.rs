@@ -1,8 +1,6 @@
 //! Who may do what at a running daemon: other users of the host (fault 91), browsers (fault 87), crowds
 //! (fault 88), and other hosts.
 
-#![expect(clippy::print_stdout, reason = "tells what could not be shown")]
-
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::io::{ErrorKind, Read, Write};
@@ -15,21 +13,13 @@ use std::process::{Command, Stdio};
 use pickbox_admin::client::{self, Address, Target};
 use pickbox_store::content_id::ContentId;
 use pickbox_tests::cluster::{Cluster, Daemon, PATIENCE, Signal, tool_program};
+use pickbox_tests::needs::{ROOT, lacks, skip};
 use rustix::process::{Gid, Uid};
 use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 
 /// Somebody with no rights (nobody, on most systems).
 const NOBODY: u32 = 65534;
 const WRITE: &str = "FORWARD {\"op\":\"write\",\"path\":\"planted\",\"data\":\"aGk=\"}\n";
-
-/// Whether another user can be played here; says so if not.
-fn can_play() -> bool {
-    let is_root = rustix::process::geteuid().is_root();
-    if !is_root {
-        println!("skipped: only root can play another user");
-    }
-    is_root
-}
 
 /// Runs this as another user: what it opens and connects is that user's.
 fn as_user<T: Send>(uid: u32, work: impl FnOnce() -> T + Send) -> T {
@@ -78,7 +68,7 @@ fn peer_address(daemon: &Daemon) -> SocketAddr {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn another_user_gets_at_no_name_and_no_content() {
-    if !can_play() {
+    if lacks(&[ROOT]) {
         return;
     }
     let cluster = open_cluster(3);
@@ -138,7 +128,7 @@ fn another_user_gets_at_no_name_and_no_content() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn who_has_gone_before_the_daemon_looks_is_not_root() {
-    if !can_play() {
+    if lacks(&[ROOT]) {
         return;
     }
     let cluster = open_cluster(1);
@@ -179,7 +169,7 @@ fn all_below(top: &Path) -> Vec<PathBuf> {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn another_user_gets_at_no_file_of_the_daemon() {
-    if !can_play() {
+    if lacks(&[ROOT]) {
         return;
     }
     let cluster = open_cluster(3);
@@ -272,7 +262,7 @@ fn what_a_browser_sends_to_a_daemon_is_not_carried_out() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn ten_thousand_idle_connections_keep_nobody_out() {
-    if !can_play() {
+    if lacks(&[ROOT]) {
         return;
     }
     let mut limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
@@ -311,9 +301,12 @@ fn ten_thousand_idle_connections_keep_nobody_out() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn the_admin_group_may_do_everything() {
+    if lacks(&[ROOT]) {
+        return;
+    }
     let accounts = fs::read_to_string("/etc/passwd").unwrap();
-    if !can_play() || !accounts.lines().any(|line| line.starts_with("daemon:x:1:1:")) {
-        println!("skipped: there is no user daemon here");
+    if !accounts.lines().any(|line| line.starts_with("daemon:x:1:1:")) {
+        skip("there is no user daemon here");
         return;
     }
     let mut cluster = open_cluster(1);
@@ -387,7 +380,7 @@ fn outside() -> Option<std::net::IpAddr> {
 #[ignore = "needs built daemons: make test-cluster"]
 fn who_is_elsewhere_says_the_token() {
     let Some(outside) = outside() else {
-        println!("skipped: this host has no address but loopback");
+        skip("this host has no address but loopback");
         return;
     };
     let mut cluster = Cluster::start(1);

@@ -12,6 +12,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use pickbox_tests::cluster::Cluster;
+use pickbox_tests::needs::{ROOT, lacks};
 use rustix::fs::{
     CWD, FileType, Mode, OFlags, RenameFlags, ResolveFlags, XattrFlags, renameat_with,
 };
@@ -24,10 +25,6 @@ const NOBODY: u32 = 65534;
 const SECRET: &str = "nobody-must-read-this-canary";
 /// A capability of a file, `CAP_NET_BIND_SERVICE` (capabilities(7), `struct vfs_cap_data`).
 const CAPABILITY: [u8; 20] = [1, 0, 0, 2, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
-
-fn is_root() -> bool {
-    rustix::process::geteuid().is_root()
-}
 
 /// Everything below a directory, itself included.
 fn everything(top: &Path) -> Vec<PathBuf> {
@@ -51,8 +48,7 @@ fn has_attribute(path: &Path, name: &str) -> bool {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn nothing_with_rights_of_its_own_arrives() {
-    if !is_root() {
-        println!("skipped: this is not root");
+    if lacks(&[ROOT]) {
         return;
     }
     let cluster = Cluster::start_default();
@@ -142,8 +138,7 @@ fn nobody_gets(program: &str, arguments: &[&Path]) -> bool {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn nobody_reads_the_state_directory() {
-    if !is_root() {
-        println!("skipped: this is not root");
+    if lacks(&[ROOT]) {
         return;
     }
     let mut cluster = Cluster::start_default();
@@ -290,7 +285,7 @@ fn a_user_who_swaps_a_directory_for_a_link_gains_nothing() {
         cluster.write(0, &format!("d/{number}"), "before");
     }
     cluster.await_converged();
-    if is_root() {
+    if !lacks(&[ROOT]) {
         chown(cluster.path(1, "d"), Some(NOBODY), Some(NOBODY)).unwrap();
     }
     let aside = cluster.root().join("aside");

@@ -3,6 +3,7 @@
 use std::process::{Child, Command, Stdio};
 
 use pickbox_tests::cluster::Cluster;
+use pickbox_tests::needs::{ROOT, lacks};
 
 /// Somebody with no rights (nobody, on most systems).
 const NOBODY: u32 = 65534;
@@ -31,8 +32,7 @@ fn refused(cluster: &Cluster, node: usize) -> u64 {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_crowd_at_the_gate_keeps_no_member_out() {
-    if !rustix::process::geteuid().is_root() {
-        println!("skipped: only root can be somebody else");
+    if lacks(&[ROOT]) {
         return;
     }
     let mut cluster = Cluster::start(3);

@@ -1,7 +1,5 @@
 //! Users who may only flush and wait, users who may only read, and rights for one folder.
 
-#![expect(clippy::print_stdout, reason = "tells what could not be shown")]
-
 use std::fs::{self, File, Permissions};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::{PermissionsExt, chown};
@@ -9,6 +7,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use pickbox_tests::cluster::{Cluster, tool_program};
+use pickbox_tests::needs::{ROOT, lacks};
 
 /// The user `web`, in the group `uploads`.
 const WEB: u32 = 4001;
@@ -31,8 +30,7 @@ fn set_mode(path: &Path, mode: u32) {
 
 /// A cluster with these users, with a node for each list of flags. `None` unless this is root.
 pub(crate) fn start(flags: &[&[&str]]) -> Option<Cluster> {
-    if !rustix::process::geteuid().is_root() {
-        println!("skipped: only root can play another user");
+    if lacks(&[ROOT]) {
         return None;
     }
     let mut cluster = Cluster::start(0);
@@ -101,6 +99,9 @@ fn is_denied(result: &Result<String, String>) -> bool {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_user_who_may_write_somewhere_may_flush_and_wait() {
+    if lacks(&["setfacl"]) {
+        return;
+    }
     let Some(cluster) = start(&[&[]]) else { return };
     let uploads = cluster.path(0, "site/uploads");
     fs::create_dir_all(&uploads).unwrap();

@@ -7,8 +7,7 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Command, Stdio};
 
 use pickbox_tests::cluster::{Cluster, Place, Signal, daemon_program};
-
-use crate::support::hang::can_hang;
+use pickbox_tests::needs::{ROOT, lacks};
 
 /// Somebody with no rights (nobody, on most systems).
 const NOBODY: u32 = 65534;
@@ -58,8 +57,7 @@ fn assert_given_up(cluster: &Cluster, node: usize, held: u64) {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_daemon_of_root_keeps_what_files_need() {
-    if !is_root() {
-        println!("skipped: this is not root");
+    if lacks(&[ROOT]) {
         return;
     }
     let mut cluster = Cluster::start(3);
@@ -186,8 +184,7 @@ fn set_accounts(etc: &std::path::Path, user: &str, number: u32) {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn users_that_come_later_are_known_by_name() {
-    if !is_root() {
-        println!("skipped: this is not root");
+    if lacks(&[ROOT]) {
         return;
     }
     let mut cluster = Cluster::start(0);
@@ -238,8 +235,7 @@ fn await_given_by_name(cluster: &Cluster) {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn the_process_for_accounts_has_no_capabilities_under_the_unit() {
-    if !is_root() {
-        println!("skipped: this is not root");
+    if lacks(&[ROOT, "pgrep"]) {
         return;
     }
     let held = "-all,+chown,+dac_override,+fowner,+fsetid,+lease,+setuid,+setgid";
@@ -262,8 +258,7 @@ fn the_process_for_accounts_has_no_capabilities_under_the_unit() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn tables_of_accounts_are_found_wherever_they_are() {
-    if !is_root() {
-        println!("skipped: this is not root");
+    if lacks(&[ROOT]) {
         return;
     }
     let mut cluster = Cluster::start(0);
@@ -290,8 +285,7 @@ fn tables_of_accounts_are_found_wherever_they_are() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_daemon_that_restarts_itself_needs_no_capset_and_finds_its_zone() {
-    if !can_hang() {
-        println!("skipped: only root may trace a daemon");
+    if lacks(&[ROOT, "strace"]) {
         return;
     }
     let mut cluster = Cluster::start(3);
@@ -326,8 +320,7 @@ fn a_daemon_that_restarts_itself_needs_no_capset_and_finds_its_zone() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_kernel_without_landlock_is_told_of() {
-    if !can_hang() {
-        println!("skipped: only root may trace a daemon");
+    if lacks(&[ROOT, "strace"]) {
         return;
     }
     let root = tempfile::Builder::new().prefix("pickbox-test-").tempdir().unwrap().keep();

@@ -13,6 +13,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use pickbox_tests::cluster::Cluster;
+use pickbox_tests::needs::{ROOT, lacks};
 use rustix::fs::XattrFlags;
 
 /// Somebody with no rights (nobody, on most systems).
@@ -256,8 +257,7 @@ fn secrets_are_found_in_each_form() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn another_user_reads_nothing_of_the_state() {
-    if !rustix::process::geteuid().is_root() {
-        println!("skipped: only root can become another user");
+    if lacks(&[ROOT]) {
         return;
     }
     let cluster = Cluster::start(1);

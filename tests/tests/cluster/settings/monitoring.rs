@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 
 use pickbox_admin::monitor;
 use pickbox_tests::cluster::{Cluster, free, http};
+use pickbox_tests::needs::lacks;
 use serde_json::Value;
 
 fn packaging(name: &str) -> PathBuf {
@@ -209,6 +210,9 @@ fn dashboard_queries() -> Vec<String> {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn prometheus_finds_what_dashboard_and_alerts_ask_for() {
+    if lacks(&["prometheus"]) {
+        return;
+    }
     let mut cluster = Cluster::start(3);
     let prometheus = Prometheus::start(&cluster);
     cluster.await_that("all nodes are asked", |_| prometheus.count("up == 1") == 3);
@@ -235,6 +239,9 @@ fn prometheus_finds_what_dashboard_and_alerts_ask_for() {
 #[test]
 #[ignore = "with the other tests of monitoring: make test-cluster"]
 fn each_alert_tells_of_its_trouble() {
+    if lacks(&["promtool"]) {
+        return;
+    }
     let rules = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cluster/settings/alerts.yml");
     let output = Command::new("promtool").args(["test", "rules"]).arg(rules).output();
     let output = output.unwrap_or_else(|error| panic!("promtool: {error}; see `make setup`"));

@@ -5,8 +5,9 @@ use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
 use pickbox_tests::cluster::{Cluster, PATIENCE, Place};
+use pickbox_tests::needs::{ROOT, lacks};
 
-use crate::support::hang::{Hang, can_hang};
+use crate::support::hang::Hang;
 
 /// Time for a sign of life: `WatchdogSec=` of the unit, shortened.
 const WATCHDOG: Duration = Duration::from_secs(1);
@@ -87,8 +88,7 @@ fn a_daemon_tells_when_it_serves_works_and_ends() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_thread_that_hangs_gives_no_sign_of_life() {
-    if !can_hang() {
-        println!("skipped: only root may trace a daemon");
+    if lacks(&[ROOT, "strace"]) {
         return;
     }
     let managed = Managed::start();

@@ -7,20 +7,15 @@ use std::path::Path;
 use std::process::Command;
 
 use pickbox_tests::cluster::{Cluster, Place};
-
-fn is_root() -> bool {
-    rustix::process::geteuid().is_root()
-}
+use pickbox_tests::needs::{ROOT, lacks};
 
 /// The system calls that `SystemCallFilter=` of the unit leaves, groups taken apart by
-/// `systemd-analyze`; `None` where that is not.
-fn allowed() -> Option<BTreeSet<String>> {
+/// `systemd-analyze`.
+fn allowed() -> BTreeSet<String> {
     let packaging = Path::new(env!("CARGO_MANIFEST_DIR")).join("../packaging");
     let mut unit = fs::read_to_string(packaging.join("pickboxd.service")).unwrap();
-    if is_root() {
-        unit += &fs::read_to_string(packaging.join("pickboxd-root.conf")).unwrap();
-    }
-    let groups = Command::new("systemd-analyze").arg("syscall-filter").output().ok()?;
+    unit += &fs::read_to_string(packaging.join("pickboxd-root.conf")).unwrap();
+    let groups = Command::new("systemd-analyze").arg("syscall-filter").output().unwrap();
     let groups = String::from_utf8(groups.stdout).unwrap();
     let mut allowed = BTreeSet::new();
     for filter in unit.lines().filter_map(|line| line.strip_prefix("SystemCallFilter=")) {
@@ -38,7 +33,7 @@ fn allowed() -> Option<BTreeSet<String>> {
     }
     // systemd adds this group to every list (systemd.exec(5)).
     allowed.extend(members(&groups, "@default"));
-    Some(allowed)
+    allowed
 }
 
 /// The calls of a group, those of groups in it too; a call is itself.
@@ -68,15 +63,11 @@ fn called(traces: &Path) -> BTreeSet<String> {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn the_unit_allows_every_system_call_that_the_daemon_makes() {
-    let Some(allowed) = allowed() else {
-        println!("skipped: no systemd-analyze here");
-        return;
-    };
-    assert!(allowed.contains("openat2") && !allowed.contains("mount"), "{allowed:?}");
-    if !is_root() {
-        println!("skipped: only root may trace a daemon");
+    if lacks(&[ROOT, "strace", "systemd-analyze"]) {
         return;
     }
+    let allowed = allowed();
+    assert!(allowed.contains("openat2") && !allowed.contains("mount"), "{allowed:?}");
     let root = tempfile::Builder::new().prefix("pickbox-test-").tempdir().unwrap().keep();
     let traces = root.join("traces");
     fs::create_dir(&traces).unwrap();

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use pickbox_tests::cluster::{Cluster, env_number};
+use pickbox_tests::needs::lacks;
 use pickbox_tests::sqlite_transactions::SqliteShell;
 
 use crate::failover::services::{own, stop};
@@ -120,6 +121,9 @@ fn check(habit: Habit) {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn uploads_that_go_faster_than_the_link_are_there_for_their_rows() {
+    if lacks(&["sqlite3"]) {
+        return;
+    }
     for journal_mode in ["wal", "delete"] {
         check(Habit {
             journal_mode,
@@ -134,6 +138,9 @@ fn uploads_that_go_faster_than_the_link_are_there_for_their_rows() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn files_that_go_at_once_do_not_keep_the_database_from_being_sent() {
+    if lacks(&["sqlite3"]) {
+        return;
+    }
     for journal_mode in ["wal", "delete"] {
         check(Habit {
             journal_mode,
@@ -148,6 +155,9 @@ fn files_that_go_at_once_do_not_keep_the_database_from_being_sent() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn each_row_has_its_own_file_although_the_names_are_used_again() {
+    if lacks(&["sqlite3"]) {
+        return;
+    }
     for (journal_mode, bytes, pause_ms) in [("wal", 100, 20), ("delete", 500_000, 100)] {
         let pause = Duration::from_millis(pause_ms);
         check(Habit { journal_mode, bytes, kept: 2, pause, names: Some(4) });

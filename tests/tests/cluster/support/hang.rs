@@ -54,11 +54,6 @@ impl Drop for Hang {
     }
 }
 
-/// Whether this user may trace daemons, which are not dumpable: root may.
-pub(crate) fn can_hang() -> bool {
-    rustix::process::geteuid().is_root()
-}
-
 /// The id of one of a daemon's threads, by its name.
 fn task_of(daemon: &Daemon, name: &str) -> String {
     let tasks = format!("/proc/{}/task", daemon.pid().unwrap());

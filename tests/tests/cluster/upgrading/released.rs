@@ -12,6 +12,7 @@ use pickbox_tests::cluster::hosts::{Network, are_wanted};
 use pickbox_tests::cluster::{
     Door, Host, Place, Tree, daemon_program, read_tree, read_whole_tree, tool_program,
 };
+use pickbox_tests::needs::lacks;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -183,7 +184,7 @@ fn without_ignored(mut tree: Tree) -> Tree {
 #[test]
 #[ignore = "make test-cluster"]
 fn what_the_first_release_stored_opens_whole() {
-    if !are_wanted() {
+    if !are_wanted() || lacks(&["xz"]) {
         return;
     }
     let mut network = Network::new();
@@ -209,7 +210,7 @@ fn what_the_first_release_stored_opens_whole() {
 #[test]
 #[ignore = "make test-cluster"]
 fn what_the_second_release_stored_opens_whole() {
-    if !are_wanted() {
+    if !are_wanted() || lacks(&["xz"]) {
         return;
     }
     let mut network = Network::new();
@@ -243,7 +244,7 @@ fn what_the_second_release_stored_opens_whole() {
 #[test]
 #[ignore = "make test-cluster"]
 fn a_snapshot_keeps_the_small_files_of_the_second_release() {
-    if !are_wanted() {
+    if !are_wanted() || lacks(&["xz"]) {
         return;
     }
     let mut network = Network::new();
@@ -294,7 +295,7 @@ fn includes(found: &Value, wanted: &Value) -> bool {
 #[test]
 #[ignore = "make test-cluster"]
 fn what_the_third_release_stored_opens_whole() {
-    if !are_wanted() {
+    if !are_wanted() || lacks(&["xz"]) {
         return;
     }
     let mut network = Network::new();
@@ -311,7 +312,7 @@ fn what_the_third_release_stored_opens_whole() {
 #[test]
 #[ignore = "make test-cluster"]
 fn what_the_fourth_release_stored_opens_whole() {
-    if !are_wanted() {
+    if !are_wanted() || lacks(&["xz"]) {
         return;
     }
     let mut network = Network::new();

@@ -10,6 +10,7 @@ use std::fs;
 use pickbox_tests::cluster::{
     Cluster, MirrorProcess, Place, SmallDisk, Tree, differences, env_number, read_tree,
 };
+use pickbox_tests::needs::{ROOT, lacks};
 use pickbox_tests::sqlite_transactions::SqliteShell;
 
 use self::calendar::Calendar;
@@ -167,7 +168,7 @@ impl Shop {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn backups_work_and_last_week_is_there() {
-    if !crate::may_mount() {
+    if lacks(&[ROOT, "mkfs.ext4", "sqlite3"]) {
         return;
     }
     let (mut shop, days) = (Shop::open(), env_number("DAYS", 22));

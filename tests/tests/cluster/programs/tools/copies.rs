@@ -3,10 +3,11 @@
 use std::fs;
 
 use pickbox_tests::cluster::Cluster;
+use pickbox_tests::needs::lacks;
 
 use super::super::editors::run;
 use super::{
-    assert_copied, assert_no_conflicts, below, bring_to_all, files_of, has, make_tree, under_load,
+    assert_copied, assert_no_conflicts, below, bring_to_all, files_of, make_tree, under_load,
 };
 use crate::guarantees::files::noise;
 
@@ -15,7 +16,7 @@ use crate::guarantees::files::noise;
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn rsync_copies_into_the_folder_and_out_of_it() {
-    if !has("rsync") {
+    if lacks(&["rsync"]) {
         return;
     }
     let cluster = Cluster::start_default();
@@ -96,7 +97,7 @@ fn cp_copies_a_tree_within_the_folder() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn npm_packs_and_installs() {
-    if !has("npm") {
+    if lacks(&["npm"]) {
         return;
     }
     let cluster = Cluster::start_default();

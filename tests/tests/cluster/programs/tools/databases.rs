@@ -8,10 +8,11 @@ use std::time::Duration;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::problem_kind::ProblemKind;
 use pickbox_tests::cluster::{Cluster, tool_program};
+use pickbox_tests::needs::{ROOT, lacks};
 use pickbox_tests::sqlite_transactions::{self, SqliteShell};
 
 use super::super::editors::run;
-use super::{bring_to_all, has};
+use super::bring_to_all;
 
 fn sql(directory: &Path, script: &str) -> String {
     run(directory, "sqlite3", &["-batch", "data.db", script])
@@ -21,7 +22,7 @@ fn sql(directory: &Path, script: &str) -> String {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_database_that_was_closed_is_whole_everywhere() {
-    if !has("sqlite3") {
+    if lacks(&["sqlite3"]) {
         return;
     }
     let cluster = Cluster::start_default();
@@ -50,7 +51,7 @@ fn a_database_that_was_closed_is_whole_everywhere() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_database_in_use_is_whole_once_its_writer_has_closed_it() {
-    if !has("sqlite3") {
+    if lacks(&["sqlite3"]) {
         return;
     }
     for mode in ["delete", "wal"] {
@@ -77,7 +78,7 @@ fn a_database_in_use_is_whole_once_its_writer_has_closed_it() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn bank_transfers_survive_readers_and_kills() {
-    if !has("sqlite3") {
+    if lacks(&["sqlite3"]) {
         return;
     }
     let (_, all) = sqlite_transactions::steady::run(&mut Cluster::start_default(), Duration::ZERO);
@@ -91,7 +92,7 @@ fn bank_transfers_survive_readers_and_kills() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn drawn_readers_moves_and_faults_harm_no_database() {
-    if !has("sqlite3") {
+    if lacks(&["sqlite3"]) {
         return;
     }
     let mut tally = sqlite_transactions::drawn::Tally::new();
@@ -145,7 +146,7 @@ fn read_names(cluster: &Cluster, node: usize) -> Vec<String> {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn commits_arrive_from_the_log_of_an_open_database_and_its_files_stay_as_they_are() {
-    if !has("sqlite3") {
+    if lacks(&["sqlite3"]) {
         return;
     }
     let mut cluster = Cluster::start(3);
@@ -184,7 +185,7 @@ fn commits_arrive_from_the_log_of_an_open_database_and_its_files_stay_as_they_ar
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_host_that_joins_gets_the_commits_in_a_log_from_before_the_first_start() {
-    if !has("sqlite3") {
+    if lacks(&["sqlite3"]) {
         return;
     }
     let mut cluster = Cluster::start(0);
@@ -219,7 +220,7 @@ fn a_host_that_joins_gets_the_commits_in_a_log_from_before_the_first_start() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn half_a_transaction_is_never_sent() {
-    if !has("sqlite3") {
+    if lacks(&["sqlite3"]) {
         return;
     }
     let cluster = Cluster::start(2);
@@ -243,7 +244,7 @@ fn half_a_transaction_is_never_sent() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn two_writing_hosts_give_a_listed_conflict_between_sound_databases() {
-    if !has("sqlite3") {
+    if lacks(&["sqlite3"]) {
         return;
     }
     let mut cluster = Cluster::start(3);
@@ -279,7 +280,7 @@ fn two_writing_hosts_give_a_listed_conflict_between_sound_databases() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn an_open_connection_sees_each_version_and_can_write_to_the_last() {
-    if !has("sqlite3") {
+    if lacks(&["sqlite3"]) {
         return;
     }
     let cluster = Cluster::start(2);
@@ -315,7 +316,7 @@ fn an_open_connection_sees_each_version_and_can_write_to_the_last() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_version_that_a_connection_would_not_notice_waits_with_an_alarm_and_stops_lock() {
-    if !has("sqlite3") {
+    if lacks(&["sqlite3"]) {
         return;
     }
     let cluster = Cluster::start(2);
@@ -357,7 +358,7 @@ fn a_version_that_a_connection_would_not_notice_waits_with_an_alarm_and_stops_lo
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_directory_with_an_open_database_is_not_swapped_for_one_with_another() {
-    if !has("sqlite3") {
+    if lacks(&["sqlite3"]) {
         return;
     }
     let cluster = Cluster::start(2);
@@ -387,7 +388,7 @@ fn a_directory_with_an_open_database_is_not_swapped_for_one_with_another() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_daemon_that_dies_while_it_writes_a_version_leaves_a_whole_one() {
-    if !has("sqlite3") || !has("strace") || !rustix::process::geteuid().is_root() {
+    if lacks(&[ROOT, "sqlite3", "strace"]) {
         return;
     }
     let mut cluster = Cluster::start(3);
@@ -438,7 +439,7 @@ fn a_daemon_that_dies_while_it_writes_a_version_leaves_a_whole_one() {
 #[ignore = "needs built daemons: make test-cluster"]
 fn queries_make_the_daemon_read_no_database() {
     const BYTES: u32 = 4_000_000;
-    if !has("sqlite3") {
+    if lacks(&["sqlite3"]) {
         return;
     }
     let cluster = Cluster::start(2);
@@ -457,7 +458,7 @@ fn queries_make_the_daemon_read_no_database() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_reader_that_comes_first_does_not_take_the_name() {
-    if !has("sqlite3") {
+    if lacks(&["sqlite3"]) {
         return;
     }
     let mut cluster = Cluster::start(3);
@@ -475,7 +476,7 @@ fn a_reader_that_comes_first_does_not_take_the_name() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn an_ignored_database_keeps_its_log_when_its_directory_is_swapped_or_deleted() {
-    if !has("sqlite3") {
+    if lacks(&["sqlite3"]) {
         return;
     }
     let cluster = Cluster::start(2);
@@ -513,7 +514,7 @@ fn an_ignored_database_keeps_its_log_when_its_directory_is_swapped_or_deleted() 
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_connection_to_an_empty_file_gets_the_database_that_is_created_elsewhere() {
-    if !has("sqlite3") {
+    if lacks(&["sqlite3"]) {
         return;
     }
     let mut cluster = Cluster::start(3);

@@ -4,15 +4,16 @@ use std::fs;
 use std::os::unix::fs::symlink;
 
 use pickbox_tests::cluster::Cluster;
+use pickbox_tests::needs::lacks;
 
 use super::super::editors::run;
-use super::{assert_no_conflicts, bring_to_all, has, under_load};
+use super::{assert_no_conflicts, bring_to_all, under_load};
 
 /// trap T8: emacs locks by a symlink to nowhere, and saves.
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn emacs_saves() {
-    if !has("emacs") {
+    if lacks(&["emacs"]) {
         return;
     }
     let cluster = Cluster::start_default();

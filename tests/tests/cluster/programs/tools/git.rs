@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use pickbox_tests::cluster::{Cluster, node_count};
+use pickbox_tests::needs::lacks;
 
 use super::super::editors::run;
 use super::{assert_no_conflicts, bring_to_all, under_load};
@@ -78,6 +79,9 @@ const STEPS: [fn(&Path); 12] = [
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_repository_is_sound_everywhere_after_whatever_git_does() {
+    if lacks(&["git"]) {
+        return;
+    }
     let cluster = Cluster::start(node_count());
     let origin = cluster.root().join("origin");
     fs::create_dir(&origin).unwrap();

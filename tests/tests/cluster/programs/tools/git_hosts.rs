@@ -4,6 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use pickbox_tests::cluster::{Cluster, tool_program};
+use pickbox_tests::needs::lacks;
 
 use super::super::editors::run;
 use super::bring_to_all;
@@ -13,6 +14,9 @@ use super::git::{commit, git};
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn git_status_on_another_node_undoes_no_commit() {
+    if lacks(&["git"]) {
+        return;
+    }
     let mut cluster = Cluster::start(3);
     let work = cluster.path(1, "work");
     git(cluster.folder(1), &["init", "-q", "work"]);
@@ -37,6 +41,9 @@ fn git_status_on_another_node_undoes_no_commit() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_checkout_is_not_held_in_a_worktree_a_submodule_or_with_a_split_index() {
+    if lacks(&["git"]) {
+        return;
+    }
     let cluster = Cluster::start_with(1, &["--hold-deletes", "10,1"]);
     let (origin, folder) = (cluster.root().join("origin"), cluster.folder(0));
     git(cluster.root(), &["init", "-q", "-b", "small", "origin"]);
@@ -78,6 +85,9 @@ fn a_checkout_is_not_held_in_a_worktree_a_submodule_or_with_a_split_index() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn pushes_on_two_nodes_keep_all_branches_or_say_how_to_recover_them() {
+    if lacks(&["git"]) {
+        return;
+    }
     let mut cluster = Cluster::start(3);
     let mut init = Command::new("git");
     init.args(["init", "-q", "--bare", "--ref-format=reftable"]).arg(cluster.path(0, "r.git"));

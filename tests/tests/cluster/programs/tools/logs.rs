@@ -4,16 +4,17 @@ use std::fs::{self, OpenOptions};
 use std::io::Write;
 
 use pickbox_tests::cluster::Cluster;
+use pickbox_tests::needs::lacks;
 
 use super::super::editors::run;
-use super::{assert_no_conflicts, bring_to_all, has};
+use super::{assert_no_conflicts, bring_to_all};
 
 /// trap T11: a log is rotated while its writer has it open: every line is in one of the files, in
 /// order, on every node.
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_rotated_log_has_every_line_everywhere() {
-    if !has("logrotate") {
+    if lacks(&["logrotate"]) {
         return;
     }
     for way in ["create", "copytruncate"] {

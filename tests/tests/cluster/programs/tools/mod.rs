@@ -1,8 +1,7 @@
 //! Real tools in the folder, one node at a time, while other nodes are busy with other files.
 //!
 //! What a tool left on one node is what all others have once a flush there is waited for here: no
-//! sleep, no patience. A tool that is not installed is named and its test passes; `scripts/setup`
-//! installs all of them.
+//! sleep, no patience.
 
 mod copies;
 mod databases;
@@ -12,22 +11,10 @@ mod git_hosts;
 mod logs;
 
 use std::fs;
-use std::io::Write;
 use std::path::Path;
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use pickbox_tests::cluster::{Cluster, Kind, Tree, read_tree};
-
-/// Whether a tool is installed. Says so past what catches the output of a test, if not.
-fn has(program: &str) -> bool {
-    let found = Command::new("sh").args(["-c", &format!("command -v {program}")]).output();
-    let found = found.is_ok_and(|output| output.status.success());
-    if !found {
-        let _ = writeln!(std::io::stderr(), "skipped: {program} is not installed: scripts/setup");
-    }
-    found
-}
 
 /// Everything that was changed on one node until now stands on all.
 fn bring_to_all(cluster: &Cluster, from: usize) {

@@ -15,6 +15,7 @@ use std::time::Duration;
 use pickbox_raft::clock;
 use pickbox_raft::disk::sim::Random;
 use pickbox_tests::cluster::{Cluster, LOOK_AGAIN, env_number};
+use pickbox_tests::needs::lacks;
 
 use super::host::{KilledOnDrop, QUIET, WORKERS, WebHost};
 use changes::Configuration;
@@ -220,6 +221,9 @@ fn begin(cluster: &Cluster, hosts: &[WebHost]) {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn nginx_serves_only_checked_trees_while_runners_and_daemons_are_killed() {
+    if lacks(&["nginx", "pgrep"]) {
+        return;
+    }
     let (changes, seed) = (env_number("CHANGES", 14).max(2), env_number("SEED", 1));
     let mut cluster = Cluster::start(HOSTS);
     let hosts = recording_hosts(&cluster);
