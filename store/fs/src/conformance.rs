@@ -58,6 +58,11 @@ fn name(text: &str) -> Name {
     Name::new(text).unwrap()
 }
 
+/// The simulated file system lets its user enter any directory. A real one lets only root.
+fn searchable(mode: u16) -> u16 {
+    if rustix::process::geteuid().is_root() { mode } else { mode | 0o100 }
+}
+
 impl Both {
     fn new(seed: u64) -> Self {
         let (temp, fs) = (tempfile::tempdir().unwrap(), FileSystem::new());
@@ -152,7 +157,7 @@ impl Both {
         let what = self.dice.roll(16);
         self.told(&format!("door {what} {} {one} {two}", real.path()));
         let mtime = Time { secs: 1_000_000_000, nanos: 5 };
-        let bits = [0o600, 0o644, 0o755, 0o7755][self.dice.roll(4)];
+        let bits = searchable([0o600, 0o644, 0o755, 0o7755][self.dice.roll(4)]);
         let properties = Properties { mode: bits, mtime, owner: None, lists: None };
         match what {
             0 | 1 => self.stat(&real, &simulated, &one),
@@ -264,7 +269,7 @@ impl Both {
         let (from, to) = (self.temp.path().join(&one), self.temp.path().join(&two));
         let what = self.dice.roll(12);
         let text = format!("text {}", self.dice.roll(1000));
-        let rights: u16 = [0o600, 0o700, 0o644][self.dice.roll(3)];
+        let rights = searchable([0o600, 0o700, 0o644][self.dice.roll(3)]);
         self.told(&format!("user {what} {one} {two}"));
         let fs = self.fs.clone();
         // A program that opens a pipe waits for the other end.
