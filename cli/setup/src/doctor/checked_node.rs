@@ -1,17 +1,21 @@
 //! Finds the node that `pickbox doctor` checks.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use pickbox_admin::StatusReport;
 use pickbox_client::ask::ADDRESS_DEFAULT;
 use pickbox_host::exit::CliError;
 use pickbox_host::installed;
+use pickbox_host::installed::instance::Instance;
 use pickbox_host::installed::nodes::InstalledNode;
 use pickbox_host::settings::config::{Configuration, Variables, holds_state};
 use pickbox_raft::terminal::shell_word;
 
 use super::DoctorArguments;
+use crate::host::Host;
+use crate::host_state::system_paths;
+use crate::places;
 
 /// The files and addresses of a node, which may not exist yet.
 #[derive(Debug)]
@@ -76,7 +80,14 @@ impl CheckedNode {
             }
         }
         let configuration = read(&words)?;
-        let options = configuration.check(&["pickbox"])?;
+        let mut options = configuration.check(&["pickbox"])?;
+        if arguments.data_dir.is_some()
+            && !has_settings
+            && !["state-dir", "work-dir"].iter().any(|it| configuration.has(it))
+            && !holds_state(&options.state_dir)
+        {
+            (options.state_dir, options.work_dir) = places_of_setup(&options.data_dir);
+        }
         let admin = options.admin.local_address();
         let addr = arguments.addr.clone().or(admin.map(|address| address.to_string()));
         let ports = [("port for peers", Some(options.listen_address)), ("admin port", admin)];
@@ -108,6 +119,16 @@ impl CheckedNode {
     }
 }
 
+/// The state directory and the work directory that `pickbox setup` gives the first folder of a host.
+fn places_of_setup(folder: &Path) -> (PathBuf, Option<PathBuf>) {
+    let (host, instance) = (Host::real(), Instance::default());
+    let folder =
+        host.without_links(&std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned()));
+    let (system, mount, state) = (system_paths(&host), host.mount_of(&folder), instance.state());
+    let work = places::work_dir(&system, (&folder, &mount), &state, &instance.work_name());
+    (state, work)
+}
+
 #[cfg(test)]
 mod tests {
     use argh::FromArgs;
@@ -123,8 +144,17 @@ mod tests {
     #[test]
     fn without_settings_no_folder_is_made_up() {
         assert_eq!(checked("--config none", None).directories, None);
-        let named = checked("--config none --data-dir /srv/a", None).directories;
-        assert_eq!(named, Some(("/srv/a".into(), "/srv/.a.pickbox".into())));
+    }
+
+    #[test]
+    fn a_folder_has_the_state_directory_of_setup_unless_it_has_state_beside_it() {
+        let root = tempfile::tempdir().unwrap();
+        let line = format!("--config none --data-dir {}/a", root.path().display());
+        let state = || checked(&line, None).directories.unwrap().1;
+        assert_eq!(state(), Path::new("/var/lib/pickbox/state"));
+        std::fs::create_dir(root.path().join(".a.pickbox")).unwrap();
+        std::fs::write(root.path().join(".a.pickbox/identity"), "").unwrap();
+        assert!(state().ends_with(".a.pickbox"));
     }
 
     #[test]
