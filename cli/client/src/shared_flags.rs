@@ -6,20 +6,20 @@ use argh::{ArgsInfo, FromArgs};
 
 use crate::ask::Output;
 
-/// The flags that choose a node and the form of the output.
+/// The flags that choose a daemon and the form of the output.
 #[derive(Clone, Debug, Default, FromArgs, ArgsInfo)]
 pub struct SharedFlags {
-    /// the replicated folder to work on: its name, its path or its cluster's id (default: the folder that contains the
-    /// path you pass or the working directory, otherwise that of the node at 127.0.0.1:9001)
+    /// the replicated folder to work on: its name, its path or its cluster's id (default: the folder that contains
+    /// the path you pass or the working directory, otherwise this host's default folder)
     #[argh(option, arg_name = "name")]
     pub folder: Option<String>,
 
-    /// ask the node at this admin address, HOST:PORT or unix:PATH; relative paths then start at the top
-    /// of its folder
+    /// ask the daemon at this admin address, HOST:PORT or unix:PATH; relative paths then start at the top of its
+    /// folder
     #[argh(option, arg_name = "address")]
     pub addr: Option<String>,
 
-    /// file with the admin token, which a node on another host requires (mode 0600)
+    /// file with the admin token, which a daemon on another host requires (mode 0600)
     #[argh(option, arg_name = "file")]
     pub(super) token_file: Option<PathBuf>,
 

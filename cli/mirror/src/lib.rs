@@ -40,8 +40,8 @@ use self::uplink::Uplink;
 pub use self::follow::FOLLOWING;
 pub use self::state::{enrolled_name, is_of_mirror, mirror_adviser};
 
-/// Keep a directory on this host equal to a directory of a cluster. A mirror only receives: local changes are moved
-/// aside and undone. It runs in the foreground; `pickbox setup` makes it a service.
+/// Keep a directory on this host the same as a directory of a cluster. A mirror only receives: local changes are
+/// moved aside and undone. It runs in the foreground; `pickbox setup` makes it a service.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "mirror")]
 pub struct MirrorArguments {
@@ -54,7 +54,7 @@ pub struct MirrorArguments {
     #[argh(option, arg_name = "file")]
     token_file: Option<PathBuf>,
 
-    /// the name under which the cluster lists a new mirror (default: the host's name)
+    /// the name under which the cluster lists a new mirror (default: the host name)
     #[argh(option, arg_name = "name")]
     node_id: Option<String>,
 
@@ -71,11 +71,12 @@ pub struct MirrorArguments {
     #[argh(switch)]
     keep_owners: bool,
 
-    /// at the first start, move files that differ from the cluster's aside instead of refusing the directory
+    /// at the first start, move aside the files that differ from the cluster's, instead of refusing the directory
     #[argh(switch)]
     discard_local: bool,
 
-    /// bring the directory up to date once, and exit; the exit code is 0 only if a majority has confirmed the tree
+    /// bring the directory up to date once, and exit; the exit code is 0 only if a majority of the hosts has
+    /// confirmed that it is current
     #[argh(switch)]
     once: bool,
 

@@ -43,17 +43,16 @@ pub struct DoctorArguments {
     #[argh(option)]
     data_dir: Option<PathBuf>,
 
-    /// state directory to check (default: that of the running daemon or its settings, or .FOLDER.pickbox next
-    /// to the folder)
+    /// state directory to check (default: that of the running daemon or its settings; for a folder that is not set
+    /// up yet, the one that `pickbox setup` would use)
     #[argh(option)]
     state_dir: Option<PathBuf>,
 
-    /// settings file of the node to check, or none (default: /etc/pickbox/pickbox.toml if it exists)
+    /// settings file of the daemon to check, or none (default: /etc/pickbox/pickbox.toml if it exists)
     #[argh(option)]
     config: Option<String>,
 
-    /// admin address of the node, HOST:PORT or unix:PATH (default: the one in its settings, or
-    /// 127.0.0.1:9001)
+    /// admin address of the daemon, HOST:PORT or unix:PATH (default: the one in its settings, or 127.0.0.1:9001)
     #[argh(option)]
     addr: Option<String>,
 

@@ -64,9 +64,9 @@ use steps::SetupStep;
 pub use service::NodeService;
 pub use undo::{BeforeUndo, UndoneNode};
 
-/// Set up a replicated folder as a systemd service. This creates the user, the directories, the settings and
-/// the service, starts it, and enables it at boot. On the first host pass --bootstrap; the command then
-/// prints the line to run on the next host. With a token it also takes back a host that was removed, missed a
+/// Set up a replicated folder on this host. The command creates the user, the directories, the settings and a
+/// systemd service, starts the service, and enables it at boot. On the first host, pass --bootstrap; the command
+/// then prints the line to run on the next host. With a token, it also brings back a host that was removed, missed a
 /// recovery or lost its state. It is safe to repeat, also with other flags, which it applies or refuses.
 #[derive(Debug, Default, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "setup")]
@@ -76,12 +76,12 @@ pub struct SetupArguments {
     #[argh(positional)]
     folder: Option<PathBuf>,
 
-    /// create a new cluster with this host as its first member
+    /// create a new cluster with this host as the first one
     #[argh(switch)]
     bootstrap: bool,
 
-    /// join a cluster with the token in this file (- for standard input); `pickbox token create` on a member
-    /// prints one. With the token of a mirror, the directory becomes a mirror
+    /// join a cluster with the token in this file (- for standard input); `pickbox token create` prints one on a
+    /// host of the cluster. With the token of a mirror, the directory becomes a mirror
     #[argh(option)]
     token_file: Option<PathBuf>,
 
@@ -90,8 +90,8 @@ pub struct SetupArguments {
     #[argh(option)]
     host: Option<String>,
 
-    /// TCP port on which to listen for the other nodes (default: the port that the cluster uses, or 8001; if
-    /// that is in use, the next free one)
+    /// TCP port on which to listen for the other hosts (default: the port that the cluster uses, or 8001; if that is
+    /// in use, the next free one)
     #[argh(option)]
     port: Option<u16>,
 
@@ -100,12 +100,13 @@ pub struct SetupArguments {
     #[argh(option)]
     dashboard_port: Option<u16>,
 
-    /// directory for the node's key and log (default: below /var/lib/pickbox); the state of an existing node
-    /// is moved there
+    /// directory for the daemon's key and replicated log (default: below /var/lib/pickbox); if the folder is already
+    /// set up, its state is moved there
     #[argh(option)]
     state_dir: Option<PathBuf>,
 
-    /// name of this node in the cluster (default: the host name); a different name renames an existing node
+    /// name of this host in the cluster (default: its host name); if the folder is already set up, a different name
+    /// renames the host
     #[argh(option)]
     node_id: Option<String>,
 
@@ -114,8 +115,8 @@ pub struct SetupArguments {
     #[argh(option)]
     name: Option<String>,
 
-    /// replicate the owner and group of each file, for folders that several users write to. The daemon then
-    /// runs as root. A host that joins does as its cluster does
+    /// replicate the owner and group of each file, for folders that several users write to. The daemon then runs as
+    /// root. A host that joins takes this setting from its cluster
     #[argh(switch)]
     keep_owners: bool,
 
@@ -125,17 +126,19 @@ pub struct SetupArguments {
     owners: Option<String>,
 
     /// let this group read and watch every file of this folder, whatever its mode, but change nothing. The group is
-    /// created if it is missing. On an existing node this restarts the daemon
+    /// created if it is missing. If the folder is already set up, this restarts the daemon
     #[argh(option, arg_name = "group")]
     reader_group: Option<String>,
 
-    /// let this group read and change every file of this folder and remove members, likewise. It replaces the
-    /// default group pickbox, which can do that in every folder that uses it, and so can read root's private keys
+    /// let this group read and change every file of this folder, and remove hosts. The group is created if it is
+    /// missing. It replaces the default group pickbox, which has these permissions in every folder that uses it, and
+    /// so can read root's private keys
     #[argh(option, arg_name = "group")]
     admin_group: Option<String>,
 
-    /// declare that this host is not meant to have this user and group, so that their files are no problem: a name, a
-    /// number that has no name, or * for all. Can be repeated. On an existing node this restarts the daemon
+    /// declare that this host is not meant to have this user and group, so that their files are not reported as a
+    /// problem: a name, a number that has no name, or * for all. Can be repeated. If the folder is already set up,
+    /// this restarts the daemon
     #[argh(option, arg_name = "name")]
     missing_account: Vec<MissingAccount>,
 
@@ -149,14 +152,14 @@ pub struct SetupArguments {
     #[argh(switch)]
     discard_local: bool,
 
-    /// with --token-file: join again as a new member although no member has refused this node, for example
-    /// after its key was lost or all other hosts were replaced. The folder and its edits are kept
+    /// with --token-file: join again as a new host although the cluster has not refused this one, for example after
+    /// its key was lost or all other hosts were replaced. The folder and its edits are kept
     #[argh(switch)]
     rejoin: bool,
 
-    /// stop the service and disable it at boot; files, state and settings are kept. Services with a standby
-    /// are first taken off this host, as by `pickbox service withdraw`. It names what still reads the copies of the
-    /// folder's hooks
+    /// stop the service and disable it at boot; files, state and settings are kept. Services with a standby are
+    /// first taken off this host, as by `pickbox service withdraw`. The command lists the programs and settings that
+    /// still use the --copy-to links of the folder's hooks
     #[argh(switch)]
     undo: bool,
 

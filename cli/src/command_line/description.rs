@@ -8,7 +8,7 @@ use argh::{CommandInfoWithArgs, FlagInfoKind, Optionality};
 pub(crate) struct Command {
     /// All words before its flags, such as `pickbox member add`.
     pub(crate) path: String,
-    /// What it does, a sentence or more.
+    /// What it does, a sentence or more. `argh` drops empty lines, so `#[doc = "\n\n"]` starts a paragraph.
     pub(crate) about: String,
     /// Its arguments besides flags.
     pub(crate) operands: Vec<Operand>,

@@ -1,45 +1,45 @@
 //! The text of `--help`.
 
-use crate::command_line::catalog::{self, GROUPS};
+use crate::command_line::catalog::{self, EVERYDAY, GROUPS};
 use crate::command_line::description::{Command, Flag, subcommands};
 
 const WIDTH: usize = 80;
 /// The widest first column of a list. A longer name gets a line of its own.
 const NAMES_WIDTH_MAX: usize = 22;
 
-/// How paths are read. The help of `pickbox` and its manual page have it.
-pub(crate) const PATHS: &str = "A command works on the replicated folder that contains the path you pass, or \
-    else the working directory. --folder NAME chooses another. An absolute path is always safe. A relative \
-    path starts at the working directory if the name exists there, and otherwise at the top of the folder. \
-    If it exists in both places, commands that read use the top, and commands that change something refuse.";
+/// The end of `pickbox --help`.
+pub(super) const OVERVIEW_END: &str = "A command works on the folder that contains the path you pass, or else the working \
+    directory; --folder NAME chooses another. Run `pickbox COMMAND --help` for details and examples, and \
+    `man pickbox` for how paths and times are read.";
 
 /// The help of a command.
 pub(super) fn text(all: &[Command], command: &Command) -> String {
     let mut parts = vec![format!("Usage: {}\n", usage(command)), wrapped(&command.about, "")];
     let summary = |(word, below): (&str, &Command)| (word.to_owned(), below.summary().to_owned());
     if command.path == "pickbox" {
-        for (title, words) in GROUPS {
-            let find = |word: &&str| subcommands(all, command).find(|(it, _)| it == word);
-            parts.push(list(title, words.iter().filter_map(find).map(summary), Some(14)));
-        }
-    } else {
-        parts.push(list("Commands", subcommands(all, command).map(summary), None));
+        let find = |word: &str| subcommands(all, command).find(|(it, _)| *it == word);
+        parts.push(list("Everyday commands", EVERYDAY.into_iter().filter_map(find).map(summary)));
+        let group = |(title, words): (&str, &[&str])| (title.to_owned(), words.join(", "));
+        parts.push(list("Other commands", GROUPS.into_iter().map(group)));
+        parts.push(list("Options", command.flags.iter().map(option)));
+        parts.push(wrapped(OVERVIEW_END, ""));
+        return parts.join("\n");
     }
+    parts.push(list("Commands", subcommands(all, command).map(summary)));
     let operands = command.operands.iter().map(|it| (it.shown_name(), it.about.clone()));
-    parts.push(list("Arguments", operands, None));
-    if !command.has_commands || command.path == "pickbox" {
+    parts.push(list("Arguments", operands));
+    if !command.has_commands {
         let (shared, own): (Vec<_>, Vec<_>) = command.flags.iter().partition(|it| it.is_shared);
         let title = if shared.is_empty() { "Options" } else { "Common options" };
         let (help, mut own): (Vec<_>, Vec<_>) = own.into_iter().partition(|it| it.long == "--help");
         let mut last = if shared.is_empty() { std::mem::take(&mut own) } else { shared };
         last.extend(help);
-        parts.push(list("Options", own.into_iter().map(option), None));
-        parts.push(list(title, last.into_iter().map(option), None));
+        parts.push(list("Options", own.into_iter().map(option)));
+        parts.push(list(title, last.into_iter().map(option)));
     }
-    if command.path == "pickbox" {
-        parts.push(format!("Folders and paths:\n{}", wrapped(PATHS, "  ")));
-    }
-    parts.extend(catalog::example(&command.path).map(|line| format!("Example:\n  {line}\n")));
+    let examples = catalog::examples(command);
+    let title = if examples.len() > 1 { "Examples" } else { "Example" };
+    parts.push(format!("{title}:\n  {}\n", examples.join("\n  ")));
     if command.has_commands {
         parts.push(format!("Run `{} COMMAND --help` for details.\n", command.path));
     }
@@ -74,11 +74,11 @@ fn option(flag: &Flag) -> (String, String) {
 }
 
 /// Names and their descriptions in two columns; empty if there are none.
-fn list(title: &str, rows: impl Iterator<Item = (String, String)>, width: Option<usize>) -> String {
+fn list(title: &str, rows: impl Iterator<Item = (String, String)>) -> String {
     let rows: Vec<_> = rows.collect();
     let lengths = rows.iter().map(|(name, _)| name.len());
     let widest = lengths.filter(|length| *length <= NAMES_WIDTH_MAX).max();
-    let width = width.or(widest).unwrap_or(NAMES_WIDTH_MAX);
+    let width = widest.unwrap_or(NAMES_WIDTH_MAX);
     let indent = " ".repeat(width + 4);
     let row = |(name, about): &(String, String)| {
         let about = wrapped(about, &indent);

@@ -71,7 +71,7 @@ use crate::commands::wait::WaitArguments;
 use crate::commands::watch::WatchArguments;
 use crate::commands::why::WhyArguments;
 
-/// Pickbox keeps a folder the same on several hosts. This is its command-line client; the daemon is pickboxd.
+/// Pickbox keeps a folder the same on several hosts.
 #[derive(Debug, FromArgs, ArgsInfo)]
 pub(crate) struct Tool {
     /// print the version

@@ -7,8 +7,8 @@ use pickbox_host::exit::{CliError, Exit};
 use crate::shared::holds::pins::ServicePin;
 use crate::shared::holds::{decide, folder_of_hold, which};
 
-/// Approve held deletions or overwrites: they are replicated to all nodes. You can run this on any node. The pinned cut
-/// of a service is released.
+/// Approve held deletions or overwrites, so that all hosts get them. You can run this on any host. For a service, it
+/// releases the pinned cut, the consistent copy of its data that was kept.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "approve")]
 pub(crate) struct ApproveArguments {
@@ -16,7 +16,7 @@ pub(crate) struct ApproveArguments {
     #[argh(positional)]
     id: Option<String>,
 
-    /// approve all changes that this node holds in one folder; those of other nodes need their id
+    /// approve all changes that this host holds in one folder; for those of other hosts, pass their id
     #[argh(switch)]
     all: bool,
 }

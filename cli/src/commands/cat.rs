@@ -17,8 +17,8 @@ use serde::Deserialize;
 /// How often a piece is requested while its content is being fetched: ten minutes in all.
 const PIECE_TRIES: u32 = 20;
 
-/// Print an earlier version of a file. The output is complete only if the exit code is 0. With --json, it prints
-/// pieces as lines with the fields size, sha256, offset and data (base64).
+/// Print an earlier version of a file. The output is complete only if the exit code is 0. With --json, it prints the
+/// file in pieces, one on each line, with the fields size, sha256, offset and data (base64).
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "cat")]
 pub(crate) struct CatArguments {
@@ -30,7 +30,7 @@ pub(crate) struct CatArguments {
     #[argh(option, arg_name = "index")]
     as_of: Option<u64>,
 
-    /// use this node's own state, which may be out of date; works even if most nodes are offline
+    /// use this host's own state, which may be out of date; works even if most hosts are offline
     #[argh(switch)]
     local: bool,
 }

@@ -12,12 +12,12 @@ use pickbox_host::text::output::{show, table};
 /// Most pages to ask for: more conflicts than anybody reads.
 const PAGES_MAX: usize = 10_000;
 
-/// List unresolved conflicts. A conflict arises when two hosts change a file at the same time: one version keeps
-/// the name (FILE), and the other becomes a conflict copy (COPY). `pickbox resolve` chooses between them.
+/// List the files that two hosts changed at the same time. In such a conflict, one version keeps the name (FILE),
+/// and the other becomes a conflict copy (COPY). `pickbox resolve` chooses between them.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "conflicts")]
 pub(crate) struct ConflictsArguments {
-    /// use this node's own state, which may be out of date; works even if most nodes are offline
+    /// use this host's own state, which may be out of date; works even if most hosts are offline
     #[argh(switch)]
     local: bool,
 }

@@ -18,7 +18,7 @@ pub(crate) struct FindArguments {
     #[argh(positional)]
     sha256: String,
 
-    /// use this node's own state, which may be out of date; works even if most nodes are offline
+    /// use this host's own state, which may be out of date; works even if most hosts are offline
     #[argh(switch)]
     local: bool,
 }

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::shared::holds::{all_paths, path_lines};
 
-/// Enable the features of a new version after all nodes run it. Afterwards you cannot go back to the previous
+/// Enable the features of a new version after all hosts run it. Afterwards you cannot go back to the previous
 /// version.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "finish-upgrade")]

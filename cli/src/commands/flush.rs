@@ -11,9 +11,9 @@ use crate::shared::waiting::{
     TIMEOUT_SECONDS, flush_with_progress, in_folder, show_index, warn_if_absent,
 };
 
-/// Wait until the cluster has this host's changes. Returns when every change made in this host's folder so far is
-/// stored on a majority of the nodes. Prints the index (the sequence number) of the last change, which `pickbox
-/// wait` accepts.
+/// Wait until the cluster has this host's changes. The command returns when every change made in this host's folder
+/// so far is stored on a majority of the hosts. It prints the index (the sequence number) of the last change, which
+/// `pickbox wait` accepts.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "flush")]
 pub(crate) struct FlushArguments {

@@ -24,9 +24,9 @@ use crate::shared::waiting::flush_first;
 const TIMEOUT_SECONDS: u64 = 30;
 
 /// Remove the old versions of a file or directory from the history, the snapshots and the replicated log of all
-/// nodes, for example after a secret has leaked. This cannot be undone. The present version stays, so replace or
-/// delete the file first. The exit code is 1 if a node is not done yet, or if another file still has one of the
-/// old contents; --dry-run checks again.
+/// hosts, for example after a secret has leaked. This cannot be undone. The present version stays, so replace or
+/// delete the file first. The exit code is 1 if a host is not done yet, or if another file still has one of the old
+/// contents; --dry-run checks again.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "forget")]
 pub(crate) struct ForgetArguments {
@@ -34,11 +34,11 @@ pub(crate) struct ForgetArguments {
     #[argh(positional)]
     path: String,
 
-    /// show what would be removed, and how far the nodes are with earlier runs; change nothing
+    /// show what would be removed, and the progress of earlier runs on each host; change nothing
     #[argh(switch)]
     dry_run: bool,
 
-    /// wait this long for the nodes, such as 90s or 5m (default 30s); they go on afterwards
+    /// wait this long for the hosts, such as 90s or 5m (default 30s); they continue after the command has returned
     #[argh(option, default = "TIMEOUT_SECONDS", arg_name = "duration", from_str_fn(seconds))]
     timeout: u64,
 }

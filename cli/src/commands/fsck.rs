@@ -6,10 +6,10 @@ use pickbox_host::exit::{CliError, Exit};
 
 use crate::shared::disk_check::check;
 
-/// Scrub, and also check this node's folder and state. Compares the folder with what the cluster has agreed on
-/// (names, contents, modes, times, owners, ACLs and attributes), repairs differences, and checks the indexes and
-/// the state directory. Your own edits are replicated, not undone. The node keeps running. The exit code is 1 if
-/// a problem remains.
+/// Check this host's folder and state, and repair them. The command does what `pickbox scrub` does. It also compares
+/// the folder with what the cluster has agreed on (names, contents, modes, times, owners, ACLs and attributes),
+/// repairs differences, and checks the indexes and the state directory. Your own edits are replicated, not undone.
+/// The daemon keeps running. The exit code is 1 if a problem remains.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "fsck")]
 pub(crate) struct FsckArguments {}

@@ -33,7 +33,7 @@ pub(crate) struct GetArguments {
     #[argh(option, short = 'o', arg_name = "file")]
     output: Option<PathBuf>,
 
-    /// use this node's own state, which may be out of date; works even if most nodes are offline
+    /// use this host's own state, which may be out of date; works even if most hosts are offline
     #[argh(switch)]
     local: bool,
 }

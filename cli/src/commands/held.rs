@@ -16,14 +16,15 @@ use crate::shared::holds::{
     HoldList, all_paths, exemption, folder_of_hold, own_holds, path_lines, which,
 };
 
-/// List the mass deletions and overwrites that any node holds back until you approve or reject them. The exit code is 1 if
-/// the node that is asked holds any. The pinned cuts of a service count as holds of its writer. If nothing chooses a
-/// folder, it covers all folders of this host.
+/// List the mass deletions and overwrites that await your decision. A host holds them back until you run `pickbox
+/// approve` or `pickbox reject`. The list covers all hosts, but the exit code is 1 only if the host that you ask
+/// holds any. A pinned cut of a service counts as a hold of the host that runs it. If you do not choose a folder,
+/// the command covers all folders of this host.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "held")]
 pub(crate) struct HeldArguments {
-    /// make the exit code and --json cover all nodes, not only the one that is asked; the exit code is then
-    /// also 1 if a node cannot be asked
+    /// make the exit code and --json cover all hosts, not only the one that is asked; the exit code is then also 1
+    /// if a host cannot be asked
     #[argh(switch)]
     all: bool,
 

@@ -23,11 +23,13 @@ use self::bystanders::Bystanders;
 use self::handover::Handover;
 use crate::shared::locked_command::{checked_ttl, exit_code};
 
-/// Run a command while holding a cluster-wide lock on a path. The command sees the last holder's changes in the folder,
-/// and its own are sent before the lock is released. If either fails for the path, the exit code is not 0.
-/// The command is killed if the lock cannot be renewed. Meanwhile, other
-/// clients cannot take that lock, or change anything at or below the path with pickbox. Programs that write to the
-/// folder directly are not stopped. The command finds the token of the lock in `PICKBOX_LOCK`.
+/// Run a command while holding a cluster-wide lock on a path. The command sees the last holder's changes in the
+/// folder, and its own changes are sent before the lock is released. If one of these two steps fails for the path,
+/// the exit code is not 0. The command is killed if the lock cannot be renewed.
+#[doc = "\n\n"]
+/// While the lock is held, other clients cannot take it, or change anything at or below the path with pickbox.
+/// Programs that write to the folder directly are not stopped. The command finds the token of the lock in
+/// `PICKBOX_LOCK`.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "lock")]
 pub(crate) struct LockArguments {
@@ -35,7 +37,7 @@ pub(crate) struct LockArguments {
     #[argh(positional)]
     path: String,
 
-    /// how long the lock lasts if this host fails; it is renewed while the command runs. Also the longest
+    /// how long the lock lasts if this host fails; it is renewed while the command runs. This is also the longest
     /// wait for the folder before and after the command (default 30s)
     #[argh(option, default = "30", arg_name = "duration", from_str_fn(seconds))]
     ttl: u64,

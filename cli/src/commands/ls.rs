@@ -24,11 +24,11 @@ pub(crate) struct ListArguments {
     #[argh(option, arg_name = "moment")]
     at: Option<AtArgument>,
 
-    /// also show the mode, version and size of each entry, and the node that wrote it
+    /// also show the mode, version and size of each entry, and the host that wrote it
     #[argh(switch, short = 'l')]
     long: bool,
 
-    /// use this node's own state, which may be out of date; works even if most nodes are offline
+    /// use this host's own state, which may be out of date; works even if most hosts are offline
     #[argh(switch)]
     local: bool,
 }

@@ -52,7 +52,7 @@ fn page(page: ManualPage, commands: &[Command]) -> String {
     };
     let status = commands.iter().filter(|command| command.path == "pickbox status");
     let shared: String = status.flat_map(|command| &command.flags).map(entry).collect();
-    let text = text.replace("@PATHS@", &roff(help::PATHS)).replace("@SHARED@\n", &shared);
+    let text = text.replace("@SHARED@\n", &shared);
     text.replace("@VERSION@", VERSION).replace("@TABLE@\n", &table)
 }
 
@@ -74,7 +74,7 @@ fn tool(commands: &[Command]) -> String {
     for command in commands.iter().filter(of_tool) {
         // Writing to a String cannot fail.
         let _ = writeln!(text, ".SS {}", roff(&help::usage(command)));
-        for (number, paragraph) in command.about.split("\n\n").enumerate() {
+        for (number, paragraph) in command.about.split("\n\n").map(str::trim).enumerate() {
             let _ = writeln!(text, "{}{}", if number > 0 { ".PP\n" } else { "" }, roff(paragraph));
         }
         if command.has_commands {
@@ -89,7 +89,7 @@ fn tool(commands: &[Command]) -> String {
         }
         let own = command.flags.iter().filter(|flag| !flag.is_shared && flag.long != "--help");
         own.for_each(|flag| text.push_str(&entry(flag)));
-        if let Some(example) = catalog::example(&command.path) {
+        for example in catalog::examples(command) {
             let _ = writeln!(text, ".PP\nExample:\n.br\n{}", roff(example));
         }
     }
@@ -158,20 +158,27 @@ mod tests {
         }
     }
 
-    /// Where the formatters are, they have nothing to say.
+    /// The formatters have no warnings.
     #[test]
     fn the_pages_are_in_order() {
         let root = tempfile::tempdir().unwrap();
-        for (name, one) in PAGES {
-            let path = root.path().join(name);
-            fs::write(&path, page(one, &command_line::commands())).unwrap();
-            let path = path.to_str().unwrap();
-            let lint =
-                format!("command -v mandoc >/dev/null && mandoc -Tlint -Wwarning '{path}' 2>&1");
-            assert_eq!(output_of("sh", &["-c", &lint]).unwrap_or_default(), "");
-            let warnings =
-                format!("command -v man >/dev/null && man --warnings -l '{path}' 2>&1 >/dev/null");
-            assert_eq!(output_of("sh", &["-c", &warnings]).unwrap_or_default(), "");
+        for (formatter, flags, redirection) in
+            [("mandoc", "-Tlint -Wwarning", "2>&1"), ("man", "--warnings -l", "2>&1 >/dev/null")]
+        {
+            if output_of("sh", &["-c", &format!("command -v {formatter}")]).is_none() {
+                println!("skipped: {formatter} is not installed");
+                continue;
+            }
+            for (name, one) in PAGES {
+                let path = root.path().join(name);
+                fs::write(&path, page(one, &command_line::commands())).unwrap();
+                // With `|| echo`, a failure shows its messages.
+                let check = format!(
+                    "{formatter} {flags} '{}' {redirection} || echo failed",
+                    path.display()
+                );
+                assert_eq!(output_of("sh", &["-c", &check]).unwrap(), "", "{check}");
+            }
         }
     }
 }

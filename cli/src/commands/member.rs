@@ -22,8 +22,8 @@ const STANDSTILL: Duration = Duration::from_mins(1);
 /// Shortest time between two messages about progress.
 const TELL: Duration = Duration::from_secs(1);
 
-/// List, add or remove the nodes of a folder's cluster. A voter counts towards the majority that must store each
-/// change. A learner has all files and can change them too, but does not count.
+/// List, add or remove the hosts of a cluster. A host that votes (`voter`) counts towards the majority that must
+/// store each change. A host that does not vote (`learner`) has all files and can change them too.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "member")]
 pub(crate) struct MemberArguments {
@@ -45,114 +45,115 @@ enum MemberAction {
     RotateKey(RotateKey),
 }
 
-/// List the nodes with their roles, addresses and progress.
+/// List the hosts with their roles, addresses and progress.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "list")]
 struct List {}
 
-/// Register a new node. It takes part once you start it with --join, and votes once it has caught up. `pickbox
-/// setup` with a token does all of this for you.
+/// Register a new host. It takes part once you start its daemon with --join, and votes once it has caught up.
+/// `pickbox setup` with a token does all of this for you.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "add")]
 struct Add {
-    /// the name of the new node (its --node-id)
+    /// the name of the new host (its --node-id)
     #[argh(positional)]
     name: String,
 
-    /// where the other nodes will reach the new node, HOST:PORT
+    /// where the other hosts will reach the new host, HOST:PORT
     #[argh(positional)]
     address: String,
 
-    /// add it as a learner, which never votes
+    /// add it as a host that never votes
     #[argh(switch)]
     learner: bool,
 
-    /// wait until the node votes, and show its progress
+    /// wait until the host votes, and show its progress
     #[argh(switch)]
     wait: bool,
 }
 
-/// Remove a node from the cluster. The files in that node's folder stay. A service that runs there moves to a standby
-/// first. The last node is retired with `pickbox setup --undo` alone.
+/// Remove a host from the cluster. The files in that host's folder stay. A service that runs there moves to a
+/// standby first. To retire the last host, run only `pickbox setup --undo`.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "remove")]
 struct Remove {
-    /// the name of the node
+    /// the name of the host
     #[argh(positional)]
     name: String,
 }
 
-/// Replace a node with a new one. The old node is removed as soon as the new one votes.
+/// Replace a host with a new one. The old host is removed as soon as the new one votes.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "replace")]
 struct Replace {
-    /// the name of the node to remove
+    /// the name of the host to remove
     #[argh(positional)]
     old: String,
 
-    /// the name of the new node
+    /// the name of the new host
     #[argh(option)]
     node_id: String,
 
-    /// where the other nodes will reach the new node, HOST:PORT
+    /// where the other hosts will reach the new host, HOST:PORT
     #[argh(option)]
     node_addr: String,
 
-    /// wait until the node votes, and show its progress
+    /// wait until the host votes, and show its progress
     #[argh(switch)]
     wait: bool,
 }
 
-/// Make a learner a voter, which counts towards the majority.
+/// Let a host vote, so that it counts towards the majority.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "promote")]
 struct Promote {
-    /// the name of the node
+    /// the name of the host
     #[argh(positional)]
     name: String,
 
-    /// wait until the node votes, and show its progress
+    /// wait until the host votes, and show its progress
     #[argh(switch)]
     wait: bool,
 }
 
-/// Make a voter a learner, which does not count towards the majority.
+/// Stop a host from voting, so that it does not count towards the majority.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "demote")]
 struct Demote {
-    /// the name of the node
+    /// the name of the host
     #[argh(positional)]
     name: String,
 }
 
-/// Change the address of a node. This is seldom needed: a node that starts at another port announces it itself.
+/// Change the address of a host. This is seldom needed: a daemon that starts on another port tells the other hosts
+/// itself.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "move")]
 struct Move {
-    /// the name of the node
+    /// the name of the host
     #[argh(positional)]
     name: String,
 
-    /// where the other nodes reach it now, HOST:PORT
+    /// where the other hosts reach it now, HOST:PORT
     #[argh(positional)]
     address: String,
 }
 
-/// Make another node the leader. The leader is the node that puts all changes in order.
+/// Make another host the leader. The leader is the host that puts all changes in order.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "transfer")]
 struct Transfer {
-    /// the new leader (default: the voter that is most up to date)
+    /// the new leader (default: the most up-to-date host that votes)
     #[argh(positional)]
     name: Option<String>,
 }
 
-/// Give this node a new key, and revoke its old one. If the command is interrupted, run it again.
+/// Give this host a new key, and revoke its old one. If the command is interrupted, run it again.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "rotate-key")]
 struct RotateKey {
-    /// do it even while some nodes are offline; they learn the new key when they return, unless all other keys have
-    /// changed by then too
+    /// change the key even while some hosts are offline; they learn the new key when they return, unless all other
+    /// keys have changed by then too
     #[argh(switch)]
     anyway: bool,
 }

@@ -27,7 +27,7 @@ enum MirrorsAction {
     Revoke(RevokeMirror),
 }
 
-/// List the mirrors, the node that serves each, and how far behind each is. This is the default.
+/// List the mirrors, the host that serves each, and how far behind each is. This is the default.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "list")]
 struct ListMirrors {}

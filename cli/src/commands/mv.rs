@@ -19,7 +19,7 @@ pub(crate) struct MoveArguments {
     #[argh(positional)]
     to: String,
 
-    /// do it only if the file still has this version, as `pickbox stat` shows it
+    /// rename only if the file still has this version, as `pickbox stat` shows it
     #[argh(option, arg_name = "version")]
     if_version: Option<String>,
 }

@@ -2,7 +2,8 @@
 
 use argh::{ArgsInfo, FromArgs};
 
-/// Run a node in the foreground, as pickboxd does. `start` and `multi` are the same, and take the flags of pickboxd.
+/// Run the daemon in the foreground, as pickboxd does. `start` and `multi` are the same, and take the flags of
+/// pickboxd.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "node")]
 pub(crate) struct NodeArguments {}

@@ -38,10 +38,12 @@ const UNSETTLED_BYTES_MAX: usize = 32 * 1024;
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Run a command on only one host. Put the same line into the crontab of every host: the first host that asks for the
-/// key runs the command, and the others exit with 0. A host whose folder is missing or not up to date leaves the key to
-/// the others, and exits with 1. A host with a hold or a waiting SQLite database lets the others go first. If it runs the
-/// command, `PICKBOX_UNSETTLED` lists those paths. A command that fails or is killed is not run again.
+/// Run a command on only one host. Put the same line into the crontab of every host: the first host that asks for
+/// the key runs the command, and the others exit with 0.
+#[doc = "\n\n"]
+/// A host whose folder is missing or not up to date leaves the key to the others, and exits with 1. A host with a
+/// hold or a waiting SQLite database lets the others go first. If it does run the command, `PICKBOX_UNSETTLED` lists
+/// those paths. A command that fails or is killed is not run again.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "once")]
 pub(crate) struct OnceArguments {

@@ -30,11 +30,15 @@ const STOP_TIMEOUT_S: RangeInclusive<u64> = 1..=86_400;
 /// The pause before `pickbox-own@` looks for its daemon again.
 const DAEMON_PAUSE: Duration = Duration::from_millis(250);
 
-/// Run a service on one host at a time, with its directory. Start this on each host: one runs the command, and the others
-/// wait to take over. Only the changes of that host count below the directory. Replication is asynchronous, so a takeover
-/// after a crash lacks the last changes; they are set aside on the former host. When the command ends, its changes are
-/// sent and another host takes over. The service is paused briefly when it has changed files, so that the next host finds
-/// the directory as `kill -9` would have left it.
+/// Run a command as a service on one host at a time. For a systemd service, `pickbox service add` sets this up for
+/// you.
+#[doc = "\n\n"]
+/// Start this on each host: one runs the command, and the others wait to take over. Only that host may change the
+/// directory of the service. When the command ends, its changes are sent and another host takes over.
+#[doc = "\n\n"]
+/// Replication is asynchronous, so after a crash the next host lacks the last changes; they are set aside on the
+/// former host. The service is paused briefly when it has changed files, so that the next host finds the directory
+/// as `kill -9` would have left it.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "own")]
 pub(crate) struct OwnArguments {
@@ -50,8 +54,9 @@ pub(crate) struct OwnArguments {
     #[argh(option, arg_name = "duration", from_str_fn(seconds))]
     stop_timeout: Option<u64>,
 
-    /// a shell command that ends at once what the command has started elsewhere. A container needs one, such as
-    /// 'docker rm -f wiki'. It runs whenever the command ends, also if this process is killed
+    /// a shell command that immediately stops whatever the service has started outside its own processes. A
+    /// container needs one, such as 'docker rm -f wiki'. It runs whenever the command ends, also if this process is
+    /// killed
     #[argh(option, arg_name = "command")]
     kill: Option<String>,
 
@@ -59,8 +64,8 @@ pub(crate) struct OwnArguments {
     #[argh(option, arg_name = "name")]
     unit: Option<String>,
 
-    /// never pause the service, and send its files one by one. After a crash, a service that keeps other files than
-    /// SQLite databases open may then not start on the next host
+    /// never pause the service, and send its files one by one. If the service keeps files other than SQLite
+    /// databases open, it may then fail to start on the next host after a crash
     #[argh(switch)]
     no_cuts: bool,
 

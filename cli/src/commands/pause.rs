@@ -7,7 +7,7 @@ use pickbox_host::exit::{CliError, Exit};
 
 use crate::shared::pause_state::{PauseState, besides, tell, who};
 
-/// Stop replicating, for maintenance or during an incident. A paused node sends no changes and writes none to its
+/// Stop replicating, for maintenance or during an incident. A paused host sends no changes and writes none to its
 /// folder. The folder stays usable, and `pickbox status` shows who paused it and why.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "pause")]
@@ -16,7 +16,7 @@ pub(crate) struct PauseArguments {
     #[argh(positional)]
     why: Vec<String>,
 
-    /// pause all nodes; offline nodes pause when they return
+    /// pause all hosts; offline hosts pause when they return
     #[argh(switch)]
     all: bool,
 }

@@ -15,11 +15,11 @@ use pickbox_store::name::RelPath;
 use crate::shared::file_requests::{changed, terms};
 use crate::shared::local_files;
 
-/// Write a file on all hosts. The command returns when a majority of the nodes has stored it.
+/// Write a file on all hosts. The command returns when a majority of the hosts has stored it.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "put")]
 pub(crate) struct PutArguments {
-    /// the local file to read (default or -: standard input), then the path in the folder to write
+    /// the local file to read (standard input if it is - or left out), then the path in the folder to write
     #[argh(positional, arg_name = "[file] path")]
     words: Vec<String>,
 

@@ -26,10 +26,10 @@ use pickbox_setup::NodeService;
 use pickbox_store::engine::{StateDir, open_index};
 use serde_json::json;
 
-/// Go on with a cluster that has permanently lost its majority. Without --force-new-cluster this shows how up to
-/// date the node is, and changes nothing. With it, the node becomes the only member: use the most up-to-date one.
-/// As root it stops and starts the service, and prints the line that adds or takes back the next host. A daemon
-/// without a service must be stopped first.
+/// Recover a cluster that has permanently lost its majority. Without --force-new-cluster, the command shows how up
+/// to date this host is, and changes nothing. With it, this host becomes the only one in the cluster, so choose the
+/// most up-to-date host. When run as root, the command stops and starts the service, and prints the line that adds
+/// the next host or brings it back. A daemon without a service must be stopped first.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "recover")]
 pub(crate) struct RecoverArguments {
@@ -38,12 +38,11 @@ pub(crate) struct RecoverArguments {
     #[argh(option, arg_name = "name")]
     folder: Option<String>,
 
-    /// state directory of the stopped node, such as data/.node1.pickbox; overrides --folder
+    /// state directory of the stopped daemon, such as data/.node1.pickbox; overrides --folder
     #[argh(option)]
     state_dir: Option<PathBuf>,
 
-    /// re-create the cluster with this node as its only member; changes that only the other nodes had are
-    /// lost
+    /// re-create the cluster with this host as the only one; changes that only the other hosts had are lost
     #[argh(switch)]
     force_new_cluster: bool,
 

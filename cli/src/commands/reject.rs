@@ -9,8 +9,9 @@ use super::restore::restore_pinned;
 use crate::shared::holds::pins::ServicePin;
 use crate::shared::holds::{decide, folder_of_hold, own_holds, which};
 
-/// Reject held deletions or overwrites: the cluster's versions are restored on the node that holds them. You can run this on any
-/// node. For the pinned cut of a service, its whole directory returns to that cut.
+/// Reject held deletions or overwrites, and bring the files back. The cluster's versions are restored on the host
+/// that holds the changes. You can run this on any host. For the pinned cut of a service, its whole directory
+/// returns to that cut.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "reject")]
 pub(crate) struct RejectArguments {
@@ -18,7 +19,7 @@ pub(crate) struct RejectArguments {
     #[argh(positional)]
     id: Option<String>,
 
-    /// reject all changes that this node holds in one folder; those of other nodes need their id
+    /// reject all changes that this host holds in one folder; for those of other hosts, pass their id
     #[argh(switch)]
     all: bool,
 }

@@ -24,14 +24,15 @@ use crate::commands::conflicts::fetch_conflicts;
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "resolve")]
 pub(crate) struct ResolveArguments {
-    /// the file; or its conflict copy, if it has several. With --all, a directory (default: the working directory
-    /// if it is in the folder, otherwise the whole folder)
+    /// the file, or one of its conflict copies if it has several. With --all, a directory (default: the working
+    /// directory if it is in the folder, otherwise the whole folder)
     #[argh(positional)]
     path: Option<String>,
 
-    /// ours keeps the file and deletes the conflict copy, theirs replaces the file with the conflict copy, and both
-    /// keeps the two as ordinary files (unlike in git, ours is not always this host's edit: compare the files first);
-    /// newer keeps the version with the latest modification time, and the name of a node keeps that node's version
+    /// ours keeps the file and deletes the conflict copy. theirs replaces the file with the conflict copy. both
+    /// keeps the two as ordinary files. newer keeps the version with the latest modification time. The name of a
+    /// host keeps that host's version. Unlike in git, ours is not always this host's edit, so compare the files
+    /// first
     #[argh(option, arg_name = "side")]
     take: String,
 

@@ -25,10 +25,12 @@ use crate::shared::revert::hindrances::{self, Concern, Unsent};
 use crate::shared::revert::job::{JobRequest, JobRun};
 use crate::shared::revert::services::cuts::CutServices;
 
-/// Bring back an earlier version of a file or directory. The change reaches all hosts, and whatever it replaces
-/// is kept in the history. With --at, names, bytes, modes and owners return to that moment, and files that were
-/// added later stay unless you pass --exact. Without a moment, a file returns to its previous version, and in a
-/// directory the most recent group of deletions is undone, such as one `rm -r`.
+/// Bring back an earlier version of a file or directory. The change reaches all hosts, and whatever it replaces is
+/// kept in the history.
+#[doc = "\n\n"]
+/// With --at, names, contents, modes and owners return to that moment, and files that were added later stay unless
+/// you pass --exact. Without a moment, a file returns to its previous version, and in a directory the most recent
+/// group of deletions is undone, such as one `rm -r`.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "restore")]
 pub(crate) struct RestoreArguments {
@@ -48,7 +50,7 @@ pub(crate) struct RestoreArguments {
     #[argh(switch)]
     dry_run: bool,
 
-    /// with --json, leave out the files that are as they were; listing them reads the whole tree
+    /// with --json, leave out the files that are unchanged; listing them reads the whole tree
     #[argh(switch)]
     brief: bool,
 }

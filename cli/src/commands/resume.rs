@@ -12,7 +12,7 @@ use crate::shared::pause_state::{PauseState, besides, tell};
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "resume")]
 pub(crate) struct ResumeArguments {
-    /// resume all nodes
+    /// resume all hosts
     #[argh(switch)]
     all: bool,
 }

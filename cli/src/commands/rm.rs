@@ -15,7 +15,7 @@ pub(crate) struct RemoveArguments {
     #[argh(positional)]
     path: String,
 
-    /// do it only if the file still has this version, as `pickbox stat` shows it
+    /// delete only if the file still has this version, as `pickbox stat` shows it
     #[argh(option, arg_name = "version")]
     if_version: Option<String>,
 }

@@ -37,14 +37,28 @@ enum RuleAction {
 #[argh(subcommand, name = "list")]
 struct ListRules {}
 
-/// Set a rule for the paths that a pattern covers. conflicts=hidden gives conflict copies a leading dot, so that
-/// programs do not load them. ignored=disposable lets ignored files be deleted with their directory. order=strict makes
-/// a change wait for the large files that were written before it. open=skip replicates a file only after its writer has
-/// closed it. hold=never lets mass deletions and overwrites pass without approval. follow=none and follow=all say which
-/// ignored entries a directory gets from the one that it replaces. unignore=always replicates files whose line has gone
-/// from the ignore file in any way, and unignore=never keeps them on their host. writer=NODE lets only that node change a
-/// directory: the changes of other hosts are set aside there. The defaults are conflicts=copy, ignored=keep,
-/// order=relaxed, open=default, hold=default, follow=files and unignore=edit.
+/// Set a rule for the paths that a pattern covers.
+#[doc = "\n\n"]
+/// conflicts=hidden gives conflict copies a leading dot, so that programs do not load them.
+#[doc = "\n\n"]
+/// ignored=disposable lets ignored files be deleted with their directory.
+#[doc = "\n\n"]
+/// order=strict makes a change wait for the large files that were written before it.
+#[doc = "\n\n"]
+/// open=skip replicates a file only after its writer has closed it.
+#[doc = "\n\n"]
+/// hold=never lets mass deletions and overwrites pass without approval.
+#[doc = "\n\n"]
+/// follow=none and follow=all decide whether a directory that replaces another takes over none or all of its ignored
+/// entries.
+#[doc = "\n\n"]
+/// unignore=always replicates a file once the ignore file no longer covers it, however that came about.
+/// unignore=never keeps such a file on its host.
+#[doc = "\n\n"]
+/// writer=HOST lets only that host change a directory. Changes that other hosts make there are set aside.
+#[doc = "\n\n"]
+/// The defaults are conflicts=copy, ignored=keep, order=relaxed, open=default, hold=default, follow=files and
+/// unignore=edit.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "set")]
 struct SetRule {

@@ -27,9 +27,10 @@ use crate::shared::followed_path::followed_path;
 /// How often it looks for a daemon that is not running yet, and for the end of the worker.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// Run a command after each burst of changes below a path. It runs in the foreground until you stop it; `pickbox hook
-/// add` does the same as a service. The command runs once at the first start, and gets the changed paths on standard
-/// input, one on each line. It is retried if it fails. Changes that were made while this was stopped count too.
+/// Run a command after each burst of changes below a path. It runs in the foreground until you stop it; `pickbox
+/// hook add` does the same as a service. The command runs once at the first start, and gets the changed paths on
+/// standard input, one on each line. It is retried if it fails. It also runs for changes that were made while
+/// `pickbox run` was stopped.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "run")]
 pub(crate) struct RunArguments {
@@ -53,7 +54,7 @@ pub(crate) struct RunArguments {
     #[argh(option, arg_name = "duration", from_str_fn(parse))]
     max_delay: Option<Duration>,
 
-    /// end the check or the command if it takes longer than this (default 5m)
+    /// stop the check or the command if it takes longer than this (default 5m)
     #[argh(option, arg_name = "duration", from_str_fn(parse))]
     timeout: Option<Duration>,
 

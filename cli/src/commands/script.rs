@@ -38,16 +38,16 @@ enum Script {
     Cleanup(Cleanup),
 }
 
-/// Start three nodes on this machine and show files replicating between them. It writes a file on each
-/// node, prints how long the file took to reach all nodes, and leaves the cluster running.
+/// Start three daemons on this machine and show files replicating between them. It writes a file in each folder,
+/// prints how long the file took to reach all folders, and leaves the cluster running.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "demo-3-nodes")]
 struct Demo {
-    /// number of nodes (default 3, or all nodes of a larger cluster that exists in the directory)
-    #[argh(option, short = 'n')]
+    /// number of daemons (default 3, or all daemons of a larger cluster that exists in the directory)
+    #[argh(option, short = 'n', arg_name = "count")]
     nodes: Option<u16>,
 
-    /// directory that holds the folders of the nodes: DIR/node1, DIR/node2 and so on (default data)
+    /// directory that holds the folders of the daemons: DIR/node1, DIR/node2 and so on (default data)
     #[argh(option)]
     data_dir: Option<PathBuf>,
 
@@ -56,12 +56,12 @@ struct Demo {
     json: bool,
 }
 
-/// Stop the local cluster and delete its folders, after asking. This includes nodes that `pickbox node
-/// start` created in DIR/node1, DIR/node2 and so on.
+/// Stop the local cluster and delete its folders, after asking. This includes the daemons that `pickbox node start`
+/// created in DIR/node1, DIR/node2 and so on.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "cleanup")]
 struct Cleanup {
-    /// directory that holds the folders of the nodes: DIR/node1, DIR/node2 and so on (default data)
+    /// directory that holds the folders of the daemons: DIR/node1, DIR/node2 and so on (default data)
     #[argh(option)]
     data_dir: Option<PathBuf>,
 

@@ -6,9 +6,9 @@ use pickbox_host::exit::{CliError, Exit};
 
 use crate::shared::disk_check::check;
 
-/// Check this node's files for corruption, and repair them. Reads every file and old version, and fetches good
-/// copies from other nodes. The exit code is 1 if damage remains. The check continues in the daemon if you
-/// interrupt this command.
+/// Check this host's files for corruption, and repair them. The command reads every file and old version, and
+/// fetches good copies from other hosts. The exit code is 1 if damage remains. The check continues in the daemon if
+/// you interrupt this command.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "scrub")]
 pub(crate) struct ScrubArguments {}

@@ -16,8 +16,8 @@ use serde::Serialize;
 use self::bytes::{SnapshotHolders, await_copies, check_room, status_for};
 use crate::shared::waiting::flush_first;
 
-/// Create, list, delete or schedule snapshots. A snapshot is a name for the present state of the folder. The cluster
-/// keeps that state until you delete the snapshot. Other commands take it as --at @NAME.
+/// Name the present state of the folder, to return to it later. The cluster keeps such a snapshot until you delete
+/// it. Other commands take it as --at @NAME.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "snapshot")]
 pub(crate) struct SnapshotArguments {
@@ -42,18 +42,18 @@ struct CreateSnapshot {
     #[argh(positional, from_str_fn(name))]
     name: SnapshotName,
 
-    /// also copy the files into the history of each node, and wait for that; the snapshot then survives files being
-    /// overwritten in place on all nodes at once
+    /// also copy the files into the history of each host, and wait for that; the snapshot then survives files being
+    /// overwritten in place on all hosts at once
     #[argh(switch)]
     copy: bool,
 }
 
-/// List the snapshots, the oldest first, and their schedule. NODES shows how many nodes answer and have all contents
-/// of a snapshot.
+/// List the snapshots, the oldest first, and their schedule. The column `NODES` shows how many hosts answer and have
+/// all contents of a snapshot.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "list")]
 struct ListSnapshots {
-    /// use this node's own state, which may be out of date; works even if most nodes are offline
+    /// use this host's own state, which may be out of date; works even if most hosts are offline
     #[argh(switch)]
     local: bool,
 }
@@ -71,11 +71,11 @@ struct DeleteSnapshot {
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "schedule")]
 struct ScheduleSnapshots {
-    /// take a snapshot every hour and keep this many; 0 takes no more, and keeps those that exist
+    /// take a snapshot every hour and keep this many; 0 stops taking them, and keeps those that exist
     #[argh(option, arg_name = "count")]
     hourly: Option<u16>,
 
-    /// take a snapshot every day at midnight UTC and keep this many; 0 takes no more, and keeps those that exist
+    /// take a snapshot every day at midnight UTC and keep this many; 0 stops taking them, and keeps those that exist
     #[argh(option, arg_name = "count")]
     daily: Option<u16>,
 }

@@ -25,7 +25,7 @@ pub(crate) struct StatArguments {
     #[argh(option, arg_name = "moment")]
     at: Option<AtArgument>,
 
-    /// use this node's own state, which may be out of date; works even if most nodes are offline
+    /// use this host's own state, which may be out of date; works even if most hosts are offline
     #[argh(switch)]
     local: bool,
 }

@@ -16,8 +16,9 @@ use pickbox_raft::clock;
 use self::job::SyncJob;
 use crate::shared::waiting::{Receivers, TIMEOUT_SECONDS, in_folder, warn_if_absent};
 
-/// Wait until every host has this host's changes. This is `pickbox flush` and `pickbox wait --all` in one. If nothing
-/// chooses a folder, it covers all folders of this host in which you may write, and prints the index of the default one.
+/// Wait until every host has this host's changes. This is `pickbox flush` and `pickbox wait --all` in one. If you do
+/// not choose a folder, it covers all folders of this host in which you may write, and prints the index of the
+/// default one.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "sync")]
 pub(crate) struct SyncArguments {

@@ -21,7 +21,8 @@ use zeroize::Zeroizing;
 use crate::shared::folder_tokens;
 use crate::shared::request_word::one_word;
 
-/// Create, list or revoke join tokens. A token lets a new host join the cluster, or become a mirror.
+/// Create, list or revoke the tokens with which new hosts join. A token admits a host to the cluster, or makes it a
+/// mirror.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "token")]
 pub(crate) struct TokenArguments {
@@ -42,8 +43,8 @@ enum Action {
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "create")]
 struct Create {
-    /// accept only a node with this name (--node-id); required if the new host takes over the name of an existing
-    /// member
+    /// accept only a host with this name (--node-id); required if the new host takes over the name of an existing
+    /// one
     #[argh(option, arg_name = "name")]
     node: Option<String>,
 
@@ -51,11 +52,11 @@ struct Create {
     #[argh(option, arg_name = "duration", from_str_fn(seconds))]
     ttl: Option<u64>,
 
-    /// admit a mirror instead of a member: a host that only receives this directory of the folder (/ for all of it)
+    /// admit a mirror, which only receives this directory of the folder (/ for all of it)
     #[argh(option, arg_name = "dir")]
     mirror: Option<String>,
 
-    /// how many hosts the token admits: at most 32 members, or 1024 mirrors (default 1)
+    /// how often the token can be used: for at most 32 hosts, or 1024 mirrors (default 1)
     #[argh(option, arg_name = "n")]
     uses: Option<u32>,
     /// create a token for each folder of this host, for `pickbox host apply`

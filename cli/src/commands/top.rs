@@ -29,7 +29,7 @@ use crate::commands::status::exit_of;
 const EVERY_S: u64 = 1;
 const EVERY_MAX_S: u64 = 3600;
 
-/// Show the nodes, rates and busiest paths live. Press q to quit. With --json it prints a line for each interval,
+/// Show the hosts, rates and busiest paths live. Press q to quit. With --json it prints a line for each interval,
 /// with the fields of `pickbox status --json` and `rates`.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "top")]

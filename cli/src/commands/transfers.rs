@@ -8,8 +8,8 @@ use pickbox_client::{Session, SharedFlags};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{show, show_json};
 
-/// Show the large files that this node is sending or receiving. Each line has the progress, the rate, the time left
-/// and the other nodes.
+/// Show the large files that this host is sending or receiving. Each line has the progress, the rate, the time left
+/// and the other hosts.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "transfers")]
 pub(crate) struct TransfersArguments {}

@@ -21,9 +21,9 @@ use crate::shared::revert::hindrances::{Concern, Unsent};
 use crate::shared::revert::job::{JobId, JobRequest, JobRun};
 use crate::shared::revert::summary::counted;
 
-/// Take back changes of every kind: edits, new files, deletions, renames, modes and owners. Later work of others is
-/// left alone, and listed. Without --since or --job, it changes nothing and prints the command that takes back the
-/// latest changes.
+/// Take back the recent changes of one host, or of all. This covers edits, new files, deletions, renames, modes and
+/// owners. Later work of others is left alone, and listed. Without --since or --job, the command changes nothing,
+/// and prints the line that takes back the latest changes.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "undo")]
 pub(crate) struct UndoArguments {
@@ -31,7 +31,7 @@ pub(crate) struct UndoArguments {
     #[argh(positional)]
     path: Option<String>,
 
-    /// only the changes that were made on the node with this name
+    /// only the changes that were made on the host with this name
     #[argh(option, arg_name = "name")]
     node: Option<String>,
 

@@ -11,18 +11,18 @@ use pickbox_raft::clock;
 
 use crate::shared::waiting::{Receivers, TIMEOUT_SECONDS, in_folder, show_index};
 
-/// Wait until changes have arrived in this folder, or in all. Returns when every change up to an index is written
-/// to this host's folder, or with --all to the folders of all nodes. Prints that index.
+/// Wait until changes have arrived on this host, or on all. The command returns when every change up to an index is
+/// written to this host's folder, or with --all to the folders of all hosts. It prints that index.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "wait")]
 pub(crate) struct WaitArguments {
-    /// the index to wait for, as `pickbox flush` prints it (default: the latest change in the cluster), and the only
-    /// file or directory to wait for, which need not exist (default: the whole folder); write a path of digits as
-    /// ./123
+    /// the index to wait for, as `pickbox flush` prints it (default: the latest change in the cluster). A path
+    /// limits the wait to that file or directory, which need not exist (default: the whole folder). Write a path of
+    /// digits as ./123
     #[argh(positional, arg_name = "[index] [path]")]
     words: Vec<String>,
 
-    /// wait for the folders of all nodes, including those that do not vote
+    /// wait for the folders of all hosts, including those that do not vote
     #[argh(switch)]
     all: bool,
 

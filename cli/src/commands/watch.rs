@@ -12,7 +12,7 @@ use pickbox_store::files::Index;
 
 use crate::shared::file_requests::show_json;
 
-/// Print changes as they happen. The command runs until you stop it, and reconnects if the node restarts. With
+/// Print changes as they happen. The command runs until you stop it, and reconnects if the daemon restarts. With
 /// --json it prints a line for each change, and a line with "upto" once all changes up to that index are printed.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "watch")]

@@ -12,8 +12,8 @@ use pickbox_store::why::{Disk, FileOnDisk, Reason, WhyReport};
 
 use crate::shared::open_files;
 
-/// Explain whether a path is up to date, and if not, why. Shows the version that the cluster has agreed on, what
-/// each node has, and what the path is waiting for.
+/// Explain whether a path is up to date, and if not, why. The command shows the version that the cluster has agreed
+/// on, what each host has, and what the path is waiting for.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "why")]
 pub(crate) struct WhyArguments {

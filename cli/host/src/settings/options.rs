@@ -36,25 +36,26 @@ const SCAN_INTERVAL_MIN_S: u64 = 5;
 /// Longest time: a year.
 const SCAN_INTERVAL_MAX_S: u64 = 365 * 24 * 60 * 60;
 
-/// Run one node of a replicated folder. The daemon stays in the foreground and logs to standard error.
+/// Run the daemon that replicates a folder on this host. It stays in the foreground and logs to standard error.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub struct DaemonArguments {
-    /// name of this node: 1 to 64 letters, digits, dots, underscores or dashes (default: the host name)
+    /// name of this host in the cluster: 1 to 64 letters, digits, dots, underscores or dashes (default: its host
+    /// name)
     #[argh(option)]
     node_id: Option<String>,
 
-    /// IP address or host name at which the other nodes reach this host. With a name, the node listens on all
+    /// IP address or host name at which the other hosts reach this one. With a name, the daemon listens on all
     /// addresses of the host (default 127.0.0.1)
     #[argh(option, default = "String::from(\"127.0.0.1\")")]
     host: String,
 
-    /// TCP port on which to listen for the other nodes, such as 8001 (required)
+    /// TCP port on which to listen for the other hosts, such as 8001 (required)
     #[argh(option)]
     port: Option<u16>,
 
-    /// HOST:PORT at which the other nodes reach this one, if that differs from --host and --port, for example
-    /// behind NAT
+    /// HOST:PORT at which the other hosts reach this one, if that differs from --host and --port, for example behind
+    /// NAT
     #[argh(option)]
     advertise: Option<String>,
 
@@ -71,13 +72,13 @@ pub struct DaemonArguments {
     #[argh(option)]
     admin_token_file: Option<PathBuf>,
 
-    /// group whose members can read and change every file in the folder, whatever its mode, and remove members.
-    /// The default, pickbox, grants this for every folder of the host that uses it, including root's private keys
+    /// group whose users can read and change every file in the folder, whatever its mode, and remove hosts. The
+    /// default, pickbox, grants this for every folder of the host that uses it, including root's private keys
     #[argh(option, default = "String::from(pickbox_admin::DEFAULT_ADMIN_GROUP)")]
     admin_group: String,
 
-    /// group whose members can read and watch every file in the folder and its history, whatever its mode, but
-    /// change nothing (default: none)
+    /// group whose users can read and watch every file in the folder and its history, whatever its mode, but change
+    /// nothing (default: none)
     #[argh(option)]
     reader_group: Option<String>,
 
@@ -98,8 +99,8 @@ pub struct DaemonArguments {
     #[argh(option)]
     http_name: Vec<String>,
 
-    /// HTTP port of the web dashboard, on loopback; 0 turns it off (default 8080). If several nodes of a host
-    /// use the same port, the first one serves it. If another program has the port, the daemon goes without a dashboard
+    /// HTTP port of the web dashboard, on loopback; 0 turns it off (default 8080). If several daemons on a host use
+    /// the same port, the first one serves it. If another program has the port, the daemon runs without a dashboard
     #[argh(option)]
     dashboard_port: Option<u16>,
 
@@ -107,8 +108,8 @@ pub struct DaemonArguments {
     #[argh(option)]
     data_dir: Option<PathBuf>,
 
-    /// directory for the node's state: keys, replicated log and file history (default: .FOLDER.pickbox next
-    /// to the folder)
+    /// directory for the daemon's state: keys, replicated log and file history (default: .FOLDER.pickbox next to the
+    /// folder)
     #[argh(option)]
     state_dir: Option<PathBuf>,
 
@@ -117,24 +118,26 @@ pub struct DaemonArguments {
     #[argh(option)]
     work_dir: Option<PathBuf>,
 
-    /// create a new cluster with this node as its first member; ignored once the node has state
+    /// create a new cluster with this host as the first one; ignored once the daemon has state
     #[argh(switch)]
     bootstrap: bool,
 
-    /// join the cluster of the node at HOST:PORT. Unless that node runs on this host as the same user,
-    /// --token-file is required. A node with state only looks for members there while it has no leader
+    /// join the cluster of the daemon at HOST:PORT. Unless that daemon runs on this host as the same user,
+    /// --token-file is required. Once it has joined, this daemon uses the address only to find the other hosts while
+    /// it has no leader
     #[argh(option)]
     join: Option<String>,
 
-    /// join a cluster with the token in this file (- for standard input), which `pickbox token create` prints
-    /// on a member. The token contains the address of that member, so --join is optional
+    /// join a cluster with the token in this file (- for standard input). `pickbox token create` prints one on a
+    /// host of the cluster. The token contains the address of that host, so --join is optional
     #[argh(option)]
     token_file: Option<PathBuf>,
 
-    /// HOST:PORT of another node of the cluster; repeat it for each. With --bootstrap, a node without state then
-    /// creates a cluster only after all of them have answered that they have none. With --token-file, it waits
-    /// for the cluster and for that file. A node with state looks there for members whose address has changed
-    #[argh(option)]
+    /// HOST:PORT of another host of the cluster; repeat it for each. With --bootstrap, a daemon without state
+    /// creates a cluster only after all of these hosts have answered that they have none. With --token-file, it
+    /// waits for the cluster and for that file. A daemon with state uses these addresses to find hosts that have
+    /// moved
+    #[argh(option, arg_name = "address")]
     peer: Vec<String>,
 
     /// for debugging: append a line of JSON to this file for each step of the Raft protocol; the file grows
@@ -142,14 +145,15 @@ pub struct DaemonArguments {
     #[argh(option)]
     trace: Option<PathBuf>,
 
-    /// set the node's state aside and join again as a new member, keeping the folder, after the node was
-    /// removed or the cluster was re-created; requires --join or --token-file. It applies once, until a start
-    /// without it or with a new token
+    /// set the daemon's state aside and join again as a new host, keeping the folder. Use it after this host was
+    /// removed or the cluster was re-created; it requires --join or --token-file. It applies only once: to use it
+    /// again, first start without it, or pass a new token
     #[argh(switch)]
     rejoin: bool,
 
-    /// start although the folder is not the one this node used before, for example after a restore from a
-    /// backup. Missing files are fetched again, not treated as deleted. It applies once, until a start without it
+    /// start although the folder is not the one this daemon used before, for example after a restore from a backup.
+    /// Missing files are fetched again, not treated as deleted. It applies only once: to use it again, first start
+    /// without it
     #[argh(switch)]
     accept_folder: bool,
 
@@ -163,19 +167,19 @@ pub struct DaemonArguments {
     #[argh(switch)]
     discard_local: bool,
 
-    /// FILES,PERCENT or off: hold back deletions until they are approved if, within ten minutes, more than
-    /// FILES files and more than PERCENT percent of all files are deleted on this node (default 100,25)
+    /// FILES,PERCENT or off: hold back deletions until they are approved if, within ten minutes, more than FILES
+    /// files and more than PERCENT percent of all files are deleted on this host (default 100,25)
     #[argh(option)]
     hold_deletes: Option<String>,
 
-    /// FILES or off: hold back overwrites until they are approved if more than FILES files are overwritten on
-    /// this node and their old versions would no longer fit the history (default 3)
+    /// FILES or off: hold back overwrites until they are approved if more than FILES files are overwritten on this
+    /// host and their old versions would no longer fit the history (default 3)
     #[argh(option)]
     hold_overwrites: Option<String>,
 
     /// keep: replicate the owner and group of each file, by name or else by number (requires root, and is the
-    /// default for root). numeric: the same by number only, also in ACLs, for files of containers (requires
-    /// root; set it on every node). own: files from other nodes belong to the daemon's user (default for other users)
+    /// default for root). numeric: the same by number only, also in ACLs, for files of containers (requires root;
+    /// set it on every host). own: files from other hosts belong to the daemon's user (default for other users)
     #[argh(option)]
     owners: Option<String>,
 
@@ -183,8 +187,8 @@ pub struct DaemonArguments {
     #[argh(switch)]
     keep_owners: bool,
 
-    /// a user and group that this host is not meant to have, so that its files are no problem: a name, a number
-    /// that has no name, or * for all. Can be repeated
+    /// a user and group that this host is not meant to have, so that their files are not reported as a problem: a
+    /// name, a number that has no name, or * for all. Can be repeated
     #[argh(option)]
     missing_account: Vec<MissingAccount>,
 
@@ -214,8 +218,8 @@ pub struct DaemonArguments {
     #[argh(option, default = "604_800", from_str_fn(duration::seconds))]
     scrub_interval: u64,
 
-    /// how long a mirror may be offline before this node reports that as a problem. For example 10m or 2h; a
-    /// number alone is seconds, and 0 never reports it (default 1m)
+    /// how long a mirror may be offline before this host reports that as a problem. For example 10m or 2h; a number
+    /// alone is seconds, and 0 never reports it (default 1m)
     #[argh(option, default = "60", from_str_fn(duration::seconds))]
     mirror_timeout: u64,
 

@@ -132,6 +132,10 @@ fn a_daemon_that_is_not_there_is_unreachable() {
             );
         }
         let (code, words) = exit_code(&format!("{line} --addr {address}"));
+        if !rustix::process::geteuid().is_root() && words.contains("sudo") {
+            println!("skipped: it needs root");
+            continue;
+        }
         assert_eq!(code, 3, "{line}: {words}");
         assert!(words.contains(&address.to_string()), "{words}");
         asked += 1;
@@ -196,17 +200,21 @@ fn names_and_values_are_never_taken_for_options() {
 #[test]
 fn every_command_has_an_example_that_parses() {
     for command in commands().iter().filter(|command| !command.has_commands) {
-        let example = catalog::example(&command.path).expect(&command.path);
-        let from = example.find(&command.path).unwrap();
-        let ends = [" > ", " | man", " && ", " -- "];
-        let line = ends.iter().fold(&example[from..], |line, end| line.split(end).next().unwrap());
-        request(line, |it| {
-            let Scanned::Run(sorted) = it else { panic!("{line}: {it:?}") };
-            assert_eq!(sorted.command, command);
-            if command.flag("--bootstrap").is_none() {
-                convert(&sorted).unwrap_or_else(|error| panic!("{line}: {error}"));
-            }
-        });
+        let examples = catalog::examples(command);
+        assert!(!examples.is_empty(), "{}", command.path);
+        for example in examples {
+            let from = example.find(&command.path).unwrap();
+            let ends = [" > ", " | man", " && ", " -- "];
+            let line =
+                ends.iter().fold(&example[from..], |line, end| line.split(end).next().unwrap());
+            request(line, |it| {
+                let Scanned::Run(sorted) = it else { panic!("{line}: {it:?}") };
+                assert_eq!(sorted.command, command);
+                if command.flag("--check-config").is_none() {
+                    convert(&sorted).unwrap_or_else(|error| panic!("{line}: {error}"));
+                }
+            });
+        }
     }
 }
 
@@ -214,13 +222,60 @@ fn every_command_has_an_example_that_parses() {
 fn the_help_lists_every_command_once_and_fits_a_terminal() {
     let all = commands();
     let top = help::text(&all, &all[0]);
-    for (word, _) in subcommands(&all, &all[0]) {
-        assert_eq!(top.matches(&format!("\n  {word:14}  ")).count(), 1, "{word}");
-    }
+    let section =
+        |title: &str| top.split_once(title).unwrap().1.split("\n\n").next().unwrap().lines();
+    let everyday =
+        section("Everyday commands:\n").map(|line| line.split_whitespace().next().unwrap());
+    let others = section("Other commands:\n").flat_map(|line| line.split_whitespace().skip(1));
+    // A description that takes a second line adds a word here.
+    let mut listed: Vec<_> =
+        everyday.chain(others).map(|word| word.trim_end_matches(',')).collect();
+    let mut known: Vec<_> = subcommands(&all, &all[0]).map(|(word, _)| word).collect();
+    listed.sort_unstable();
+    known.sort_unstable();
+    assert_eq!(listed, known);
     for command in &all {
         let text = help::text(&all, command);
-        let (before, _) = text.split_once("\nExample:\n").expect(&command.path);
+        let before = text.split("\nExample").next().unwrap();
         assert!(before.lines().skip(1).all(|line| line.len() <= 80), "{text}");
+    }
+}
+
+/// The words of a text that stand for a host or a problem. Code, flags and compound names are no prose.
+fn other_words(text: &str) -> Vec<String> {
+    let prose = text.split('`').step_by(2).collect::<Vec<_>>().join(" ").to_lowercase();
+    let prose = prose.replace("web server", "").replace("database server", "");
+    let words = prose.split(|it: char| !it.is_alphanumeric() && it != '-');
+    let others =
+        ["server", "node", "member", "voter", "learner", "peer", "follower", "alarm", "notice"];
+    words.filter(|word| others.contains(&word.trim_end_matches('s'))).map(str::to_owned).collect()
+}
+
+#[test]
+fn the_help_and_the_manual_pages_say_host_and_problem() {
+    assert_eq!(
+        other_words("Nodes, a peer's `member add` --node, node1, a web server"),
+        ["nodes", "peer"]
+    );
+    let pages = [
+        include_str!("../../commands/manual/pickbox.1"),
+        include_str!("../../commands/manual/pickbox.toml.5"),
+        include_str!("../../commands/manual/pickboxd.8"),
+    ];
+    let lines =
+        pages.iter().flat_map(|page| page.lines()).filter(|line| !line.starts_with(".SS pickbox"));
+    let mut texts: Vec<String> = lines.map(str::to_owned).collect();
+    texts.extend(catalog::GROUPS.map(|(title, _)| title.to_owned()));
+    texts.push(help::OVERVIEW_END.to_owned());
+    for command in commands() {
+        texts.push(command.about);
+        texts.extend(command.operands.into_iter().flat_map(|it| [it.name, it.about]));
+        texts.extend(
+            command.flags.into_iter().flat_map(|it| it.value.into_iter().chain([it.about])),
+        );
+    }
+    for text in texts {
+        assert_eq!(other_words(&text), [""; 0], "{text}");
     }
 }
 

@@ -33,8 +33,8 @@ const LOG_LINES: usize = 40;
 /// port.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Run a test cluster of several nodes on this machine. The nodes run in the background, each with
-/// its own folder below ./data. The number of nodes and their ports are remembered there.
+/// Run a test cluster on this machine. Several daemons run in the background, each with its own folder below ./data.
+/// Their number and their ports are remembered there.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "cluster")]
 pub(crate) struct ClusterArguments {
@@ -42,26 +42,25 @@ pub(crate) struct ClusterArguments {
     #[argh(positional)]
     action: ClusterAction,
 
-    /// number of nodes (default: as at the last start, else 3); for add: number of new nodes
-    /// (default 1)
-    #[argh(option, short = 'n')]
+    /// number of daemons (default: as at the last start, else 3); for add: number of new daemons (default 1)
+    #[argh(option, short = 'n', arg_name = "count")]
     nodes: Option<u16>,
 
-    /// port on which node1 listens for other nodes; node2 uses the next port, and so on (default:
-    /// as at the last start, else 8001)
+    /// port on which node1 listens for the other daemons; node2 uses the next port, and so on (default: as at the
+    /// last start, else 8001)
     #[argh(option, short = 'p')]
     port: Option<u16>,
 
-    /// port on which node1 listens for commands; for join: that of the new node (default: as at the
-    /// last start, else its peer port + 1000)
+    /// port on which node1 listens for commands; for join: that of the new daemon (default: as at the last start,
+    /// else its --port + 1000)
     #[argh(option, short = 'a')]
     admin_port: Option<u16>,
 
-    /// for status: ask the node with this admin address, HOST:PORT, which may belong to any cluster
+    /// for status: ask the daemon with this admin address, HOST:PORT, which may belong to any cluster
     #[argh(option)]
     addr: Option<String>,
 
-    /// directory that holds the folders of the nodes: DIR/node1, DIR/node2 and so on (default data)
+    /// directory that holds the folders of the daemons: DIR/node1, DIR/node2 and so on (default data)
     #[argh(option)]
     data_dir: Option<PathBuf>,
 
@@ -69,15 +68,15 @@ pub(crate) struct ClusterArguments {
     #[argh(option, short = 'c')]
     config: Option<PathBuf>,
 
-    /// for join: peer or admin address of any member of the cluster, HOST:PORT
+    /// for join: address or admin address of any daemon of the cluster, HOST:PORT
     #[argh(option)]
     leader: Option<String>,
 
-    /// for join: name of the new node, such as node4; its folder is DIR/NAME
+    /// for join: name of the new daemon, such as node4; its folder is DIR/NAME
     #[argh(option)]
     node_id: Option<String>,
 
-    /// for join: address on this machine where the new node listens for other nodes, HOST:PORT
+    /// for join: address on this machine where the new daemon listens for the others, HOST:PORT
     #[argh(option)]
     node_addr: Option<String>,
 
@@ -89,8 +88,8 @@ pub(crate) struct ClusterArguments {
     #[argh(switch)]
     yes: bool,
 
-    /// for clean: stop the nodes first, and include those that `pickbox node start` created in
-    /// DIR/node1, DIR/node2 and so on
+    /// for clean: stop the daemons first, and include those that `pickbox node start` created in DIR/node1,
+    /// DIR/node2 and so on
     #[argh(switch)]
     stop: bool,
 }
@@ -110,17 +109,17 @@ enum ClusterAction {
 
 /// An action on a local cluster.
 pub(crate) const ACTIONS: [(&str, &str); 8] = [
-    ("start", "start the nodes that are not running, and wait until all are members"),
-    ("stop", "stop all nodes and keep their folders"),
+    ("start", "start the daemons that are not running, and wait until all have joined"),
+    ("stop", "stop all daemons and keep their folders"),
     (
         "restart",
-        "restart the nodes one at a time, the leader last, so that the cluster stays available",
+        "restart the daemons one at a time, the leader last, so that the cluster stays available",
     ),
-    ("status", "show the state of each node"),
+    ("status", "show the state of each daemon"),
     ("logs", "show the last lines of each daemon's log"),
-    ("clean", "delete the folders, state and logs of the nodes, after asking"),
-    ("add", "start more nodes, and wait until they are voting members"),
-    ("join", "start a node on this machine that joins any running cluster"),
+    ("clean", "delete the folders, state and logs of the daemons, after asking"),
+    ("add", "start more daemons, and wait until they vote"),
+    ("join", "start a daemon on this machine that joins any running cluster"),
 ];
 
 impl FromArgValue for ClusterAction {

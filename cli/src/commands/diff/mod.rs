@@ -31,8 +31,8 @@ use crate::shared::history::view::PastView;
 /// Larger files are only named, since both texts and their lines are held in memory.
 const TEXT_BYTES_MAX: u64 = 8 << 20;
 
-/// Show what changed between two moments: a list of the names, modes, owners and links, then a unified diff of the
-/// text files. With --json, it prints the list only, one line for each file.
+/// Show what changed between two moments. The output lists the changed names, modes, owners and links, followed by a
+/// unified diff of the text files. With --json, it prints the list only, one line for each file.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "diff")]
 pub(crate) struct DiffArguments {
@@ -48,7 +48,7 @@ pub(crate) struct DiffArguments {
     #[argh(option, arg_name = "moment", default = "AtArgument::NOW")]
     to_at: AtArgument,
 
-    /// use this node's own state, which may be out of date; works even if most nodes are offline
+    /// use this host's own state, which may be out of date; works even if most hosts are offline
     #[argh(switch)]
     local: bool,
 }

@@ -36,12 +36,14 @@ use crate::shared::revert::services::cuts::CutServices;
 /// The archive is written in pieces of this size, which is that of a pipe.
 const BUFFER_BYTES: usize = 64 * 1024;
 
-/// Write a directory or file as it was at some moment: as a tar archive to standard output, or into a directory. It
-/// includes modes, owners, ACLs and extended attributes. The export is complete only if the exit code is 0.
+/// Copy a directory or file out of the folder, from any moment. The command writes a tar archive to standard output,
+/// or with --to the files into a directory. It includes modes, owners, ACLs and extended attributes. The export is
+/// complete only if the exit code is 0.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "export")]
 pub(crate) struct ExportArguments {
-    /// a directory or file in the folder; . is the whole folder even in a subdirectory, for which you pass "$PWD"
+    /// a directory or file in the folder. A dot means the whole folder, even in a subdirectory; for the working
+    /// directory, pass "$PWD"
     #[argh(positional)]
     path: String,
 
@@ -53,7 +55,7 @@ pub(crate) struct ExportArguments {
     #[argh(option, arg_name = "dir")]
     to: Option<PathBuf>,
 
-    /// use this node's own state, which may be out of date; works even if most nodes are offline
+    /// use this host's own state, which may be out of date; works even if most hosts are offline
     #[argh(switch)]
     local: bool,
 }

@@ -7,8 +7,8 @@ use argh::{ArgsInfo, FromArgs};
 use pickbox_host::text::duration::parse;
 use pickbox_store::hook_status::is_hook_name;
 
-/// Run commands on this host when files change or the cluster needs attention. Root defines hooks on each host; they
-/// are never replicated.
+/// Run commands when files change or a problem appears. Root defines these hooks on each host; they are never
+/// replicated.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "hook")]
 pub(crate) struct HookArguments {
@@ -71,7 +71,7 @@ pub(super) struct AddHook {
     #[argh(option, arg_name = "duration", from_str_fn(parse))]
     pub(super) max_delay: Option<Duration>,
 
-    /// end the check or the command if it takes longer than this (default 5m)
+    /// stop the check or the command if it takes longer than this (default 5m)
     #[argh(option, arg_name = "duration", from_str_fn(parse))]
     pub(super) timeout: Option<Duration>,
 
@@ -89,7 +89,7 @@ pub(super) struct AddHook {
 #[argh(subcommand, name = "list")]
 pub(super) struct ListHooks {}
 
-/// List the --copy-to links of this host, with the processes, mounts, symlinks and settings that read or name them.
+/// List the --copy-to links of this host, with the processes, mounts, symlinks and settings that use them.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "copies")]
 pub(super) struct ListCopies {}
@@ -102,7 +102,8 @@ pub(super) struct RemoveHook {
     #[argh(positional, from_str_fn(name))]
     pub(super) name: String,
 
-    /// instead, stop expecting the hook on this node, where it is missing; works from any host
+    /// do not remove anything, but stop expecting the hook on the host with this name, where it is missing; works
+    /// from any host
     #[argh(option, arg_name = "name")]
     pub(super) node: Option<String>,
 }

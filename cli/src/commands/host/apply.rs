@@ -34,9 +34,9 @@ const LOOK: Duration = Duration::from_millis(200);
 const LOCK: &str = "/run/pickbox-apply.lock";
 const OTHERS_WRITE: u32 = 0o002;
 
-/// Give this host the setup that `pickbox host save` has written. The command checks that the programs, accounts and outside
-/// files are here, prints its plan, and asks. It succeeds only when the host can do its job, and is safe to repeat. The rules of
-/// a running cluster are never changed.
+/// Apply a setup that `pickbox host save` has written. The command checks that this host has the programs, the
+/// accounts and the files outside the folders that the setup needs. Then it prints its plan, and asks. It succeeds
+/// only when the host can do its job, and is safe to repeat. The rules of a running cluster are never changed.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "apply")]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
@@ -51,7 +51,7 @@ pub(super) struct ApplySetup {
     /// in it, and restore its rules, snapshot schedule and services
     #[argh(switch)]
     bootstrap: bool,
-    /// name of this host in the clusters (default: the host name)
+    /// name of this host in the clusters (default: its host name)
     #[argh(option, arg_name = "name")]
     node_id: Option<String>,
     /// IP address or host name at which the other hosts reach this one (default: as for `pickbox setup`)
@@ -60,7 +60,7 @@ pub(super) struct ApplySetup {
     /// if a folder is not empty, add its files to the cluster
     #[argh(switch)]
     merge: bool,
-    /// if a folder is not empty, move the files that differ from the cluster's aside
+    /// if a folder is not empty, move aside the files that differ from the cluster's
     #[argh(switch)]
     discard_local: bool,
     /// how long to wait for the files of a folder, for the hooks, and for a service (default 1h, at most 24h)

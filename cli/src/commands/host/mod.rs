@@ -18,7 +18,7 @@ mod steps;
 use argh::{ArgsInfo, FromArgs};
 use pickbox_host::exit::{CliError, Exit};
 
-/// Save the setup of this host, or apply a saved one: to add a host, to replace one, or to restore a cluster.
+/// Save the setup of this host, or apply a saved one. Use it to add a host, to replace one, or to restore a cluster.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "host")]
 pub(crate) struct HostArguments {

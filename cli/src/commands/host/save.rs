@@ -24,15 +24,17 @@ use super::rules::SavedRules;
 use crate::commands::service::{SavedService, open_directory};
 use crate::shared::installed_folder::InstalledFolder;
 
-/// Write the setup of this host as a readable file: its folders with their settings, rules and snapshot schedules, its hooks
-/// and its services. The file has no key or token. It lists the outside files that the hooks and services need.
+/// Write the setup of this host as a readable file. It has the folders with their settings, rules and snapshot
+/// schedules, the hooks and the services, but no key or token. It also lists the files outside the folders that the
+/// hooks and services need.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "save")]
 pub(super) struct SaveSetup {
     /// write to this file, which only root can read, instead of to standard output
     #[argh(option, short = 'o', arg_name = "file")]
     output: Option<PathBuf>,
-    /// also pack the outside files into this tar archive, except those of packages. They may contain secrets
+    /// also pack the needed files from outside the folders into this tar archive, except those of packages. They may
+    /// contain secrets
     #[argh(option, arg_name = "file")]
     archive: Option<PathBuf>,
     /// print the setup as JSON, for programs that inspect it

@@ -37,10 +37,10 @@ use crate::shared::history::versions::{VERSION_HEAD, say_older, shown_times, ver
 /// Most lines to list without `--since`.
 const LINES_MAX: usize = 1_000;
 
-/// List the changes of a file or directory with their host and time: writes, deletions, renames, modes, owners and
-/// attributes. The newest come first. VERSION is PATH@INDEX, where the index is the sequence number of the change;
-/// pass it to `pickbox cat` or `pickbox restore`. STATE is current, kept (this node has the content) or not here
-/// (another node may have it).
+/// Show the history of a file or directory. It lists writes, deletions, renames and changes of modes, owners and
+/// attributes, each with its host and time, the newest first. VERSION is PATH@INDEX, where the index is the sequence
+/// number of the change; pass it to `pickbox cat` or `pickbox restore`. STATE is current, kept (this host has the
+/// content) or not here (another host may have it).
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "log")]
 pub(crate) struct LogArguments {
@@ -48,7 +48,7 @@ pub(crate) struct LogArguments {
     #[argh(positional)]
     path: Option<String>,
 
-    /// list only the changes made on this node
+    /// list only the changes made on the host with this name
     #[argh(option, arg_name = "name")]
     node: Option<String>,
 
@@ -60,7 +60,7 @@ pub(crate) struct LogArguments {
     #[argh(option, arg_name = "moment")]
     until: Option<AtArgument>,
 
-    /// use this node's own state, which may be out of date; works even if most nodes are offline
+    /// use this host's own state, which may be out of date; works even if most hosts are offline
     #[argh(switch)]
     local: bool,
 }

@@ -37,8 +37,8 @@ pub(super) struct MoveService {
     #[argh(positional)]
     name: String,
 
-    /// the node that is to run it
-    #[argh(positional)]
+    /// the host that is to run it
+    #[argh(positional, arg_name = "host")]
     node: String,
 
     /// how long to wait (default 10m)
@@ -71,7 +71,7 @@ pub(super) struct StartService {
     #[argh(option, default = "TIMEOUT", arg_name = "duration", from_str_fn(duration::parse))]
     timeout: Duration,
 
-    /// start it on its directory as it is, although a restore of that has not finished
+    /// start it with its directory as it is, although a restore of that directory has not finished
     #[argh(switch)]
     force: bool,
 }

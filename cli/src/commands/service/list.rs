@@ -13,8 +13,8 @@ use serde::Serialize;
 
 use super::lookup;
 
-/// List the services in all folders of this host: where each runs, how far its standbys are behind, and how its recent turns
-/// ended.
+/// List the services in all folders of this host. The list shows where each runs, how far behind its standbys are,
+/// and how its recent runs ended.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "list")]
 pub(super) struct ListServices {}

@@ -20,8 +20,8 @@ pub(crate) use self::local::data::{has_entries, open_directory, private_director
 pub(crate) use self::transcript::Transcript;
 pub(crate) use self::withdraw::before_undo;
 
-/// Give a service standbys, and list, move, stop or start such services. A service runs on one host at a time. If that host
-/// fails, another one starts it with the same data.
+/// Run a service on one host, with standbys on the others. If that host fails, another one starts the service with
+/// the same data.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "service")]
 pub(crate) struct ServiceArguments {

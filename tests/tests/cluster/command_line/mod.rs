@@ -3,6 +3,7 @@
 mod advice;
 mod documents;
 mod entry_points;
+mod examples;
 mod flags;
 mod several_folders;
 mod standpoint;

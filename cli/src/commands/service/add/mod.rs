@@ -38,17 +38,17 @@ use crate::shared::max_pause;
 /// How long another host or the supervisor may take to do its part.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// Give a systemd service a standby. Run the same line on each host, first on the one that has the data. That host stops
-/// the service, copies its data into the folder, and starts it again. A further host keeps its own data aside, and stands
-/// by. The command is safe to repeat, also after an interruption.
+/// Give a systemd service a standby. Run the same line on each host, first on the one that has the data. That host
+/// stops the service, copies its data into the folder, and starts it again. Each further host sets its own data
+/// aside, and stands by. The command is safe to repeat, also after an interruption.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "add")]
 pub(super) struct AddService {
-    /// the name of the unit, such as gitea
+    /// the name of the unit, such as notes
     #[argh(positional)]
     name: String,
 
-    /// the directory in which the service keeps its data, such as /var/lib/gitea
+    /// the directory in which the service keeps its data, such as /var/lib/notes
     #[argh(option, arg_name = "directory")]
     data: PathBuf,
 
@@ -56,8 +56,8 @@ pub(super) struct AddService {
     #[argh(option, arg_name = "duration", from_str_fn(duration::seconds))]
     ttl: Option<u64>,
 
-    /// never pause the service, and send its files one by one. After a crash, a service that keeps other files than
-    /// SQLite databases open may then not start on the next host
+    /// never pause the service, and send its files one by one. If the service keeps files other than SQLite
+    /// databases open, it may then fail to start on the next host after a crash
     #[argh(switch)]
     no_cuts: bool,
 

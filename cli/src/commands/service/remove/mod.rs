@@ -37,7 +37,8 @@ pub(super) struct RemoveService {
     #[argh(switch)]
     force: bool,
 
-    /// instead, stop expecting the service on this node, which neither runs it nor stands by; works from any host
+    /// do not remove anything, but stop expecting the service on the host with this name, which neither runs it nor
+    /// stands by; works from any host
     #[argh(option, arg_name = "name")]
     node: Option<String>,
 
