@@ -249,8 +249,8 @@ test-rpm: $(BUILT) ## install, upgrade and remove the rpm in a Debian container 
 test-containers: $(BUILT) ## run the compose file and the Ansible role, and wipe their first node (T=compose or T=ansible); needs root
 	PACKAGE=$(PACKAGE) tests/system/containers $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))package $(T)
 
-test-manual: $(if $(PACKAGE),,build) ## run the manual's transcripts on four Debian containers (RECORD=1 writes their output into the pages); needs root
-	RECORD=$(RECORD) tests/system/manual "$(DEB)" $(dir $(BIN))manual
+test-manual: $(if $(PACKAGE),,build) ## run the guide and the manual's other transcripts on Debian containers (T=guide; RECORD=1 writes their output into the pages); needs root
+	RECORD=$(RECORD) tests/system/manual "$(DEB)" $(dir $(BIN))manual $(T)
 
 test-wordpress: $(if $(PACKAGE),,build) ## follow examples/wordpress/README.md on four Debian containers under requests; needs root
 	tests/system/wordpress "$(DEB)" $(dir $(BIN))wordpress

@@ -1,9 +1,10 @@
-//! The commands of the original Pickbox, typed at the top of a clone: docs/reference/moving.md lists them.
+//! The commands of the original Pickbox, typed at the top of a clone: docs/internals/scripts.md lists them.
 
 use std::path::Path;
 
 use pickbox_tests::cluster::hosts::are_wanted;
 use pickbox_tests::cluster::{Network, Shell, daemon_program, tool_program};
+use pickbox_tests::needs::lacks;
 use pickbox_tests::sources::root;
 
 /// A shell on a host of its own, in a directory with the scripts, the examples and the programs under test.
@@ -33,7 +34,7 @@ fn assert_no_node_is_left(shell: &mut Shell) {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn nodes_started_by_hand_are_shown_joined_and_cleaned_up() {
-    if !are_wanted() {
+    if !are_wanted() || lacks(&["nc"]) {
         return;
     }
     let (mut network, top) = (Network::new(), tempfile::tempdir().unwrap());
