@@ -87,6 +87,9 @@ fn each_kind_of_problem_is_one_short_line_that_hides_the_folder() {
         assert_eq!(problem.kind, *kind);
         for line in [&problem.summary, &problem.action] {
             assert!((1..=60).contains(&line.len()) && !line.contains(['`', '{']), "{line}");
+            let other_words = ["server", "node", "member", "voter", "peer", "alarm", "notice"];
+            let prose = line.replace(&problem.node_id, "").to_lowercase();
+            assert!(!other_words.iter().any(|word| prose.contains(word)), "{line}");
         }
         assert!(!serde_json::to_string(&report).unwrap().contains("my site"));
     }

@@ -185,7 +185,7 @@ impl Connection {
             }
             // A late answer must not be mistaken for that to the next question.
             HttpPhase::Node => {
-                let text = "the node did not answer in time: see the daemon's log";
+                let text = "the daemon did not answer in time: see its log";
                 self.refuse(Answer::text(Status::Unavailable, text), now);
             }
             _ => return Turn::Close,

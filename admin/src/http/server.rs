@@ -337,7 +337,7 @@ impl Sites {
                 }
             }
             Turn::Ask(_) if self.in_flight >= QUESTIONS_MAX => {
-                let text = "the node is handling too many requests; try again";
+                let text = "the daemon is handling too many requests; try again";
                 connection.refuse(Answer::text(Status::Unavailable, text), now);
                 self.active.insert(token);
             }

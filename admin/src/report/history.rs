@@ -46,7 +46,7 @@ impl HistoryExtent {
                 since(names)
             )),
             (Some(names), None) => Some(format!(
-                "names, modes and owners are complete {}; too few nodes answer to tell for contents",
+                "names, modes and owners are complete {}; too few hosts answer to check the contents",
                 since(names)
             )),
             (None, Some(contents)) => Some(format!("contents are complete {}", since(contents))),
@@ -86,7 +86,7 @@ mod tests {
             words(Some(0), Some(9)).unwrap(),
             "complete since T9 (@9); names, modes and owners since the cluster was created"
         );
-        assert!(words(Some(5), None).unwrap().contains("too few nodes answer"));
+        assert!(words(Some(5), None).unwrap().contains("too few hosts answer"));
         assert_eq!(words(None, None), None);
     }
 }

@@ -23,16 +23,17 @@ impl StatusReport {
     pub fn two_voters_words(&self) -> Option<String> {
         let voters: Vec<_> = self.voters().collect();
         let ([one, other], false) = (voters.as_slice(), self.is_excluded()) else { return None };
-        let stops = "replication, flush, wait, lock, log, restore and membership changes stop, and /ready fails";
+        let stops = "replication, flush, wait, lock, log, restore and changes to the list of hosts stop, \
+                     and /ready fails";
         let stays = "The folder stays readable and writable, and /serving still succeeds";
         Some(match [one, other].into_iter().find(|voter| !voter.connected) {
             None => format!(
-                "if {} or {} fails, {stops}. {stays}. With a third voter nothing stops",
+                "if {} or {} fails, {stops}. {stays}. With a third host that votes, nothing stops",
                 one.node_id, other.node_id
             ),
             Some(lost) => format!(
                 "without {0}, {stops}. {stays}. Only if {0} is lost for good, run `pickbox recover \
-                 --force-new-cluster` on the other voter",
+                 --force-new-cluster` on the other host that votes",
                 lost.node_id
             ),
         })

@@ -381,10 +381,10 @@ impl StatusReport {
         let member = others.map(|member| member.address.as_str()).next().unwrap_or("HOST:PORT");
         let member = shell_word(member);
         format!(
-            "this node was removed from the cluster, so its folder is no longer replicated \
+            "this host was removed from the cluster, so its folder is no longer replicated \
              in either direction. To rejoin, run `pickbox setup FOLDER --token-file FILE` with a \
-             token from a member. Without a service, start its pickboxd once with --join {member} \
-             --rejoin (add --token-file FILE if that member is on another host). Otherwise \
+             token from a host of the cluster. Without a service, start its pickboxd once with --join {member} \
+             --rejoin (add --token-file FILE if that address is on another host). Otherwise \
              stop the daemon; the files stay as they are"
         )
     }

@@ -39,13 +39,13 @@ impl StatusReport {
                 .map(|(version, nodes)| format!("{version} on {}", nodes.join(" and ")));
             let groups: Vec<_> = groups.collect();
             return Some(format!(
-                "the nodes run different versions: {}. They are compatible: upgrade the \
-                 remaining nodes one by one, or downgrade the upgraded ones",
+                "the hosts run different versions: {}. They are compatible: upgrade the \
+                 remaining hosts one by one, or downgrade the upgraded ones",
                 groups.join(", ")
             ));
         }
         self.can_finish().then(|| {
-            "all nodes are upgraded, but the cluster still uses the old format, so you can \
+            "all hosts are upgraded, but the cluster still uses the old format, so you can \
              still downgrade. Run `pickbox finish-upgrade` to switch to the new format; \
              after that a downgrade is not possible"
                 .to_owned()

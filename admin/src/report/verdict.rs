@@ -257,7 +257,7 @@ mod tests {
         let (verdict, reasons) = judge(&report);
         assert_eq!(verdict, ClusterVerdict::NoQuorum);
         let why = reasons[0].to_string();
-        assert!(why.contains("1 of 3 voters can be reached and 2 are needed"), "{why}");
+        assert!(why.contains("1 of 3 hosts that vote can be reached and 2 are needed"), "{why}");
         assert!(why.ends_with("running and reachable on node2 and node3"), "{why}");
         let mut report = healthy();
         report.nodes[1].reached = Reached::Silent;

@@ -72,8 +72,8 @@ impl StatusReport {
     fn missing_writer(&self, status: &WriterStatus) -> Option<Problem> {
         let WriterStatus { directory, writer, .. } = status;
         let text = format!(
-            "no host can change {directory}, because its writer {writer} is no member: choose another one with \
-             `pickbox rule set PATTERN writer=NODE`, or remove the rule"
+            "no host can change {directory}, because its writer {writer} is not in the cluster: choose another \
+             one with `pickbox rule set PATTERN writer=NODE`, or remove the rule"
         );
         let is_member = self.members.iter().any(|member| member.node_id == *writer);
         (!is_member).then(|| Problem::new(ProblemKind::WriterMissing, &self.node_id, text))

@@ -372,7 +372,7 @@ pub(crate) fn member_report(known: &MemberStatus, log: &Status) -> MemberReport 
 pub(crate) fn alarms(log: &Status) -> Vec<Alarm> {
     let lost = log.members.iter().filter_map(|known| came_back_empty(&known.member, log));
     let refused = log.alarms.iter().map(|text| Alarm::new(ProblemKind::Excluded, text));
-    let text = "the disk has no space for the replicated log: this node stores no changes until you free some space";
+    let text = "the disk has no space for the replicated log: this host stores no changes until you free some space";
     let full = log.is_log_full.then(|| Alarm::new(ProblemKind::DiskFull, text));
     refused.chain(full).chain(lost).chain(log.members.iter().filter_map(cloned)).collect()
 }

@@ -55,7 +55,7 @@ impl Risk {
     fn words(self) -> &'static str {
         match self {
             Self::Exposed => {
-                "other users can access the state directory with the node's key, and the daemon will refuse to start: \
+                "other users can access the state directory with the host's key, and the daemon will refuse to start: \
                  run the command in its log (event=state_at_risk), and then `pickbox member rotate-key`"
             }
             Self::Moved => {

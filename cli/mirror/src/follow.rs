@@ -124,7 +124,7 @@ impl MirrorLoop {
                 Err(MirrorFailure::Final(error)) => return Err(error),
                 Err(MirrorFailure::Passing(CopyFailure::Lacks(path))) => {
                     let text = format!(
-                        "waits for '{path}': no reachable node has that version. Start the node that wrote it, or \
+                        "waits for '{path}': no reachable host has that version. Start the host that wrote it, or \
                          stop the program that keeps changing it"
                     );
                     // A busy file is likeliest to be there just after its next change, which this node will announce.

@@ -27,8 +27,8 @@ use pickbox_store::sqlite::{DatabaseHeader, HEADER_BYTES};
 const USERS_MAX: usize = 20;
 
 /// Show whether the cluster is healthy, and what to do if not. Outside any folder, it shows all folders of this
-/// host. The exit code is 0 if all is well, 1 if something needs attention, 2 if no changes can be accepted because
-/// a majority of the nodes is offline, and 3 if the daemon does not answer.
+/// host. The exit code is 0 if all is well, 1 if there is a problem, 2 if no changes can be accepted because a
+/// majority of the hosts is offline, and 3 if the daemon does not answer.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "status")]
 pub(crate) struct StatusArguments {}
@@ -163,7 +163,7 @@ fn for_people(report: &StatusReport, adviser: &Adviser) -> String {
         text.extend(["\n", &writers]);
     }
     if let Some(words) = report.two_voters_words() {
-        text.extend(["\ntwo voters: ", &adviser.message(&words), "\n"]);
+        text.extend(["\ntwo hosts vote: ", &adviser.message(&words), "\n"]);
     }
     if let Some(words) = &report.upgrade {
         text.extend(["\nupgrade: ", words, "\n"]);

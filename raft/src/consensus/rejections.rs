@@ -125,19 +125,19 @@ fn in_words(why: PermanentRejection, me: &LocalNode) -> Option<String> {
     match why {
         PermanentRejection::Removed(at) => Some(removed(me, at)),
         PermanentRejection::UnknownKey => Some(format!(
-            "a member does not recognize the key of {} (fingerprint {}): either this node \
+            "another host does not recognize the key of {} (fingerprint {}): either this host \
              was removed long ago, or its node.key differs from the key that `pickbox member \
-             list` shows on a member. To rejoin, run `pickbox setup FOLDER --token-file FILE` \
-             with a token from a member. Without a service, start it once with --join \
+             list` shows on another host. To rejoin, run `pickbox setup FOLDER --token-file FILE` \
+             with a token from a host of the cluster. Without a service, start it once with --join \
              HOST:PORT --rejoin --token-file FILE",
             me.name, me.key
         )),
         PermanentRejection::OtherEpoch(theirs) if theirs > me.epoch => Some(format!(
-            "the cluster was re-created without this node (the cluster is at epoch {theirs}, \
-             this node at {}), so its folder is no longer replicated. To rejoin, run \
-             `pickbox setup FOLDER --token-file FILE` with a token from a member. Without a \
+            "the cluster was re-created without this host (the cluster is at epoch {theirs}, \
+             this host at {}), so its folder is no longer replicated. To rejoin, run \
+             `pickbox setup FOLDER --token-file FILE` with a token from a host of the cluster. Without a \
              service, start it once with --join HOST:PORT --rejoin (add --token-file FILE if \
-             that member is on another host)",
+             that address is on another host)",
             me.epoch
         )),
         PermanentRejection::Twin | PermanentRejection::Cloned => Some(format!(
@@ -146,8 +146,8 @@ fn in_words(why: PermanentRejection, me: &LocalNode) -> Option<String> {
             me.name
         )),
         PermanentRejection::OldState => Some(format!(
-            "a member reports that the state of {} is a copy or an old image; if other \
-             members confirm this, the node discards its state and rejoins automatically",
+            "another host reports that the state of {} is a copy or an old image; if other \
+             hosts confirm this, this host discards its state and rejoins automatically",
             me.name
         )),
         // The other node is the one that was left behind.
@@ -161,8 +161,8 @@ pub(crate) fn removed(me: &LocalNode, at: Index) -> String {
     format!(
         "{} (number {}) was removed from the cluster{entry}, so its folder is no longer \
          replicated. To rejoin, run `pickbox setup FOLDER --token-file FILE` with a token from a \
-         member. Without a service, start it once with --join HOST:PORT --rejoin (add \
-         --token-file FILE if that member is on another host)",
+         host of the cluster. Without a service, start it once with --join HOST:PORT --rejoin (add \
+         --token-file FILE if that address is on another host)",
         me.name, me.node
     )
 }

@@ -122,19 +122,19 @@ impl Halt {
     pub(super) fn cause(self) -> &'static str {
         match self {
             Self::FolderGone => "the folder is missing",
-            Self::ExistingFiles => "the folder already had different files when the node joined",
+            Self::ExistingFiles => "the folder already had different files when the host joined",
             Self::NoSpace => "the disk is full",
             Self::OldVersion => "the cluster needs a newer version of Pickbox",
-            Self::Outvoted => "this node's file index differs from that of the majority",
-            Self::Paused => "the node is paused",
-            Self::StateRefused => "the node cannot load the cluster's state",
-            Self::Replaying => "the node has just started and is catching up",
+            Self::Outvoted => "this host's file index differs from that of the majority",
+            Self::Paused => "the host is paused",
+            Self::StateRefused => "the host cannot load the cluster's state",
+            Self::Replaying => "the daemon has just started and is catching up",
             Self::ComparingFiles | Self::AdoptionScan | Self::Scanning => {
-                "the node has not compared its folder with the replicated log yet"
+                "the host has not compared its folder with the replicated log yet"
             }
-            Self::Recovering => "the node is checking its folder after a power cut",
-            Self::FolderMode => "the node is fetching the folder's permissions from another node",
-            Self::NoLeader => "a majority of the voters cannot be reached",
+            Self::Recovering => "the host is checking its folder after a power cut",
+            Self::FolderMode => "the host is fetching the folder's permissions from another host",
+            Self::NoLeader => "a majority of the hosts that vote cannot be reached",
         }
     }
 
@@ -144,12 +144,12 @@ impl Halt {
             Self::FolderGone => Some("move the folder back or mount it"),
             Self::ExistingFiles => Some("start pickboxd with --merge or --discard-local"),
             Self::NoSpace => Some("free some space"),
-            Self::OldVersion => Some("upgrade this node"),
+            Self::OldVersion => Some("upgrade this host"),
             Self::Outvoted => Some("start pickboxd once with --rejoin"),
             Self::Paused => Some("run `pickbox resume`"),
             Self::StateRefused => Some("see `pickbox status`"),
             Self::NoLeader => {
-                Some("if this lasts, check that the other nodes are running and reachable")
+                Some("if this lasts, check that the other hosts are running and reachable")
             }
             Self::Replaying
             | Self::ComparingFiles

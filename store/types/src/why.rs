@@ -343,15 +343,15 @@ pub fn errno_words(errno: Errno) -> String {
             ("another file system is mounted there", "unmount it, or move the path away")
         }
         Errno::NAMETOOLONG => {
-            ("the name is too long for this file system", "rename it on another node")
+            ("the name is too long for this file system", "rename it on another host")
         }
-        Errno::ILSEQ => ("this file system does not allow the name", "rename it on another node"),
+        Errno::ILSEQ => ("this file system does not allow the name", "rename it on another host"),
         Errno::BUSY => {
             ("it is in use as a mount point or a swap file", "unmount it, or run `swapoff`")
         }
         Errno::TXTBSY => ("it is a program that is currently running", "stop the program"),
         Errno::FBIG => {
-            ("it is too large for this file system", "shrink or remove it on another node")
+            ("it is too large for this file system", "shrink or remove it on another host")
         }
         Errno::MLINK => {
             ("the directory has too many entries", "move some of them to another directory")

@@ -36,7 +36,7 @@ fn of_writer(status: &WriterStatus) -> Option<Problem> {
         (CutMode::On, Some(CutTrouble::NoRoom)) => {
             let text = format!(
                 "the changes of the service in {directory} are not replicated, because {writer} or too many other \
-                 nodes have no room for its next cut: free or add disk space for a copy of the changed files"
+                 hosts have no room for its next cut: free or add disk space for a copy of the changed files"
             );
             (ProblemKind::CutNoRoom, text)
         }

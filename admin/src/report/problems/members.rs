@@ -55,14 +55,14 @@ fn no_quorum(report: &StatusReport) -> Option<Problem> {
     let (all, reached) = (voters().count(), voters().filter(|voter| voter.connected).count());
     let needed = all / 2 + 1;
     let text = if all == 0 {
-        "this node has not heard from the leader since it joined: check that the other nodes \
+        "this host has not heard from the leader since it joined: check that the other hosts \
          can reach its --host and --port"
             .to_owned()
     } else if reached < needed {
         let lost = voters().filter(|voter| !voter.connected);
         let lost: Vec<&str> = lost.map(|voter| voter.node_id.as_str()).collect();
         format!(
-            "only {reached} of {all} voters can be reached and {needed} are needed, so no \
+            "only {reached} of {all} hosts that vote can be reached and {needed} are needed, so no \
              change can be committed. Changes in the folders are kept and will be replicated \
              later. Check that pickboxd is running and reachable on {}",
             lost.join(" and ")
@@ -87,7 +87,7 @@ fn unreached(node: &NodeReport, report: &StatusReport) -> Option<String> {
             // With a leader, a node that has moved finds the others by itself.
             let moved = if report.leader_id.is_none() {
                 ". If it runs at another address now, set join = \"HOST:PORT\" to that in this \
-                 node's settings, and restart this node"
+                 host's settings, and restart this host"
             } else {
                 ""
             };
@@ -130,7 +130,7 @@ fn reported(name: &str, vitals: &NodeStatus) -> Vec<Problem> {
         let (free, total) = (bytes_words(disk.free_bytes), bytes_words(disk.total_bytes));
         let text = format!(
             "its disk is nearly full ({free} of {total} free): free some space, because \
-             replication stops on a node with a full disk"
+             replication stops on a host with a full disk"
         );
         all.push(Problem::new(ProblemKind::DiskLow, name, text));
     }
@@ -144,7 +144,7 @@ fn late(name: &str, vitals: &NodeStatus) -> Option<Problem> {
     let seconds = for_ms / 1000;
     let text = match what {
         WorkKind::Proposing => format!(
-            "a change made on this node has been waiting for {seconds} s to be committed: \
+            "a change made on this host has been waiting for {seconds} s to be committed: \
              `pickbox why PATH` shows the reason"
         ),
         WorkKind::Placing if vitals.blocked > 0 => return None,

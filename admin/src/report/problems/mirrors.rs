@@ -77,7 +77,7 @@ fn offline(name: &str, away: Duration) -> Problem {
         seconds => format!("{} h", seconds / 3_600),
     };
     let text = format!(
-        "the mirror is offline, and no reachable node has seen it for {time}: start it, or remove it with \
+        "the mirror is offline, and no reachable host has seen it for {time}: start it, or remove it with \
          `pickbox mirrors revoke {name}`"
     );
     Problem::new(ProblemKind::MirrorOffline, name, text)

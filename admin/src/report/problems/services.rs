@@ -18,7 +18,7 @@ const BEHIND_MS: u64 = 10_000;
 pub(in crate::report) fn of_service(report: &StatusReport, status: &WriterStatus) -> Vec<Problem> {
     let two_voters = report.two_voters_words().map(|_| {
         format!(
-            "the service in {} stops if either voter fails, because the cluster has only two: add a third node, which \
+            "the service in {} stops if either host fails, because only two hosts vote: add a third host, which \
              need not run the service",
             status.directory
         )

@@ -87,7 +87,7 @@ impl Engine {
         if off.len() == clocks.len() {
             let far = off.iter().map(|(_, one)| one.abs_diff(*first)).max().unwrap_or_default();
             let text = format!(
-                "the clocks of the nodes are {} apart: correct them, and enable time \
+                "the clocks of the hosts are {} apart: correct them, and enable time \
                  synchronization on every host (`timedatectl set-ntp true`)",
                 words(far)
             );

@@ -154,8 +154,8 @@ impl Engine {
     pub(in crate::engine) fn digest_trouble(&self) -> Option<String> {
         if let Some(at) = self.cluster.comparison.outvoted {
             return Some(format!(
-                "this node's file index differs from that of the majority at index {}, so \
-                 replication is stopped on this node: stop pickboxd and start it once with \
+                "this host's file index differs from that of the majority at index {}, so \
+                 replication is stopped on this host: stop pickboxd and start it once with \
                  --rejoin",
                 at.index
             ));
@@ -165,8 +165,8 @@ impl Engine {
         let names: Vec<_> = there.map(|id| self.member_name(*id)).collect();
         (!names.is_empty()).then(|| {
             format!(
-                "the file index (root digest) of these nodes differs from this node's at the \
-                 same log index: {}; run `pickbox status` on each, because the node that \
+                "the file index (root digest) of these hosts differs from this host's at the \
+                 same log index: {}; run `pickbox status` on each, because the host that \
                  differs from the majority reports what to do",
                 names.join(", ")
             )

@@ -142,8 +142,8 @@ impl Engine {
         // Versions up to 0.3.0 recognise a paused node by the first word.
         Some(format!(
             "paused {since} on {node}: {why}. Replication is stopped; {here} local changes \
-             and {there} changes from other nodes are waiting. Run `pickbox resume` on {} to \
-             resume that node, or `pickbox resume --all` to resume all nodes",
+             and {there} changes from other hosts are waiting. Run `pickbox resume` on {} to \
+             resume that host, or `pickbox resume --all` to resume all hosts",
             self.name
         ))
     }

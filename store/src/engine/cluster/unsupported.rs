@@ -33,8 +33,8 @@ impl Engine {
     pub(in crate::engine) fn version_trouble(&self) -> Option<String> {
         let UnsupportedEntry { index, needed } = self.cluster.unsupported?;
         Some(format!(
-            "entry {index} of the replicated log needs {needed}, but this node runs \
-             {VERSION}: replication is stopped on this node until you upgrade it; it still \
+            "entry {index} of the replicated log needs {needed}, but this host runs \
+             {VERSION}: replication is stopped on this host until you upgrade it; it still \
              votes and stores the log"
         ))
     }

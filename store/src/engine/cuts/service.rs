@@ -236,7 +236,7 @@ impl ServiceCuts {
             None | Some(Phase::Asking | Phase::Prepared | Phase::Pausing | Phase::Resuming) => {
                 "waits for `pickbox own` to pause the service"
             }
-            Some(Phase::Sending) => "is being sent to the other nodes",
+            Some(Phase::Sending) => "is being sent to the other hosts",
             Some(_) => "is being copied",
         }
     }

@@ -94,7 +94,7 @@ impl Engine {
         let overdue = self.databases.overdue(self.clock.now_ms);
         let count = overdue.filter(|id| self.pending.reason(*id).is_some()).count();
         let text = format!(
-            "{} on {} could not be copied for over 30 s, so other nodes have old data; `pickbox status` there names \
+            "{} on {} could not be copied for over 30 s, so other hosts have old data; `pickbox status` there names \
              the files. If a program commits without a pause, switch to WAL mode with `PRAGMA journal_mode=WAL`",
             databases(count),
             self.name

@@ -314,7 +314,7 @@ pub(in crate::engine) fn alarm(line: &HoldLine) -> String {
         return format!(
             "a rename is held: a directory on {node} has a new path, at which many of its files are ignored. Mirrors \
              and copies would lose them (`pickbox held --files {id}` lists them). Run `pickbox approve {id}` to \
-             rename it on all nodes, or `pickbox reject {id}` to restore its name"
+             rename it on all hosts, or `pickbox reject {id}` to restore its name"
         );
     }
     if line.is_of_rules {
@@ -330,7 +330,7 @@ pub(in crate::engine) fn alarm(line: &HoldLine) -> String {
         });
         return format!(
             "overwrites are held: {files} files were overwritten or replaced on {node}, and the history \
-             has no room for their old versions. The other nodes still have them (`pickbox held --files {id}` lists \
+             has no room for their old versions. The other hosts still have them (`pickbox held --files {id}` lists \
              them). Run `pickbox approve {id}` to replicate the changes, or `pickbox reject {id}` to \
              restore the files{}. {exemption}",
             undo.unwrap_or_default()
@@ -346,8 +346,8 @@ pub(in crate::engine) fn alarm(line: &HoldLine) -> String {
         format!("{directories} {}", if *directories == 1 { "directory" } else { "directories" });
     format!(
         "deletions are held: {files} and {directories} were deleted on \
-         {node}{why} other nodes still have them (`pickbox held --files {id}` \
-         lists them). Run `pickbox approve {id}` to delete them on all nodes, or `pickbox \
+         {node}{why} other hosts still have them (`pickbox held --files {id}` \
+         lists them). Run `pickbox approve {id}` to delete them on all hosts, or `pickbox \
          reject {id}` to restore them. {exemption}"
     )
 }

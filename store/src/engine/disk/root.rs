@@ -47,8 +47,8 @@ impl Engine {
     pub(in crate::engine) fn root_trouble(&self) -> Option<String> {
         (self.disk.standing == Standing::Gone).then(|| {
             "the folder is missing: it was removed, moved or unmounted, or something was \
-             mounted over it. Replication is stopped on this node, and no files are deleted \
-             on other nodes. Move it back or mount it; if replication does not continue, \
+             mounted over it. Replication is stopped on this host, and no files are deleted \
+             on other hosts. Move it back or mount it; if replication does not continue, \
              restart the daemon. If the folder is lost, create an empty directory and \
              restart the daemon with --accept-folder to fill it from the cluster"
                 .to_owned()

@@ -67,7 +67,7 @@ impl Space {
             format!("is full ({bytes} bytes are free, {} are needed)", ENOUGH.bytes)
         };
         Some(format!(
-            "the disk {what}: replication is stopped on this node until you free some space"
+            "the disk {what}: replication is stopped on this host until you free some space"
         ))
     }
 }

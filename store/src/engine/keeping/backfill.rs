@@ -280,7 +280,7 @@ impl Engine {
             is_new && matches!(versions, Pass::After(Some(_))) || wanted.due_ms().is_some();
         is_at_work.then(|| {
             let text = format!(
-                "{} is fetching the old versions of files from the other nodes: wait for that before you \
+                "{} is fetching the old versions of files from the other hosts: wait for that before you \
                  replace or remove another host",
                 self.name
             );

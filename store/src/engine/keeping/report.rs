@@ -102,9 +102,9 @@ impl Engine {
             count => format!("{count} snapshots are"),
         };
         let text = format!(
-            "{incomplete} incomplete: no reachable node has the old contents of some files, for example \
-             because they were overwritten in place on all nodes. Run `pickbox snapshot list`, and start \
-             any node that is offline or delete the snapshot. `pickbox snapshot create NAME --copy` prevents this"
+            "{incomplete} incomplete: no reachable host has the old contents of some files, for example \
+             because they were overwritten in place on all hosts. Run `pickbox snapshot list`, and start \
+             any host that is offline or delete the snapshot. `pickbox snapshot create NAME --copy` prevents this"
         );
         alarms.push(Alarm::new(ProblemKind::SnapshotIncomplete, text));
         alarms

@@ -110,7 +110,7 @@ impl Engine {
         }
         let count = self.pending.awaiting_operator_count();
         Some(format!(
-            "the folder was not empty when this node joined: {count} files in it differ from \
+            "the folder was not empty when this host joined: {count} files in it differ from \
              the cluster's or exist only here (see the `waiting` lines). Nothing was \
              changed, and replication has not started. Restart the daemon with --merge to \
              keep both (files that differ become conflict copies, and the others are added), \

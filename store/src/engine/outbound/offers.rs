@@ -217,9 +217,9 @@ impl Engine {
             lines.push(format!("{} {}", self.member_name(peer), words(reason)));
         }
         if lines.is_empty() {
-            return "being transferred to the other nodes".to_owned();
+            return "being transferred to the other hosts".to_owned();
         }
-        format!("waiting until a majority of the nodes can store it: {}", lines.join(", "))
+        format!("waiting until a majority of the hosts can store it: {}", lines.join(", "))
     }
 
     pub(in crate::engine) fn member_name(&self, id: NodeId) -> String {

@@ -144,7 +144,7 @@ impl Explanation {
             Wait::Held(number) => {
                 let hold = facts.name_of_hold(number);
                 let action = format!(
-                    "run `pickbox approve {hold}` to delete it on all nodes, or `pickbox \
+                    "run `pickbox approve {hold}` to delete it on all hosts, or `pickbox \
                      reject {hold}` to restore it"
                 );
                 Self::new(Reason::Held(hold), "its deletion is held as part of a mass deletion")
@@ -172,7 +172,7 @@ impl Explanation {
             }
             Wait::AwaitsOperator => Self::new(
                 Reason::NotProposed,
-                "existed before the node joined, and differs from the cluster's files",
+                "existed before the host joined, and differs from the cluster's files",
             )
             .action("start pickboxd with --merge or --discard-local")
             .reported(),
@@ -291,7 +291,7 @@ impl Explanation {
                 );
                 Self::new(Reason::NotProposed, text).within(every_ms)
             }
-            Blocker::Content => queued("is waiting until a majority of the nodes has its content"),
+            Blocker::Content => queued("is waiting until a majority of the hosts has its content"),
             Blocker::Corrupt => {
                 queued("appears to be corrupt on this disk, and is waiting for an intact copy")
             }
@@ -472,7 +472,7 @@ impl Explanation {
     /// A long wait has its own alarm.
     fn of_database(why: &DatabaseWait, user: Option<&str>) -> Self {
         let user = user.map(|user| format!("; {user} is using it")).unwrap_or_default();
-        let text = format!("was changed on another node, but the SQLite database here {why}{user}");
+        let text = format!("was changed on another host, but the SQLite database here {why}{user}");
         if *why == DatabaseWait::Moment {
             return Self::new(Reason::Placing, text);
         }

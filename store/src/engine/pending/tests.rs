@@ -261,7 +261,7 @@ impl Circumstances for Halted {
 #[test]
 fn a_halt_is_the_reason_of_the_work_that_it_stops() {
     let paused = Halted(&[Halt::Paused]);
-    let words = "is waiting because the node is paused: run `pickbox resume`";
+    let words = "is waiting because the host is paused: run `pickbox resume`";
     for wait in [Wait::Weighing, Wait::Queued(None), Wait::Queued(Some(Blocker::Rules))] {
         let why = Explanation::of_row(ONE, wait, &paused);
         assert_eq!((why.words().as_str(), why.flush), (words, FlushRule::Waits));

@@ -96,7 +96,7 @@ impl Engine {
         if self.disk.history.has(content) {
             self.scrubs.problems.add(format!(
                 "the old version {content} cannot be read, and no intact copy could be fetched: \
-                 check the disk, and run `pickbox scrub` again when all nodes are online"
+                 check the disk, and run `pickbox scrub` again when all hosts are online"
             ));
         }
         self.release_unwanted(Some(content));

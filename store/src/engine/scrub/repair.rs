@@ -194,7 +194,7 @@ impl Engine {
         self.scrubs.rotten.values().filter_map(|(LocalFile { path, content, .. }, _)| {
             let why = if transfers.has_failed(*content) {
                 format!(
-                    "{}. If no node has an intact copy, restore the file from a backup",
+                    "{}. If no host has an intact copy, restore the file from a backup",
                     transfers.why_missing(*content)
                 )
             } else if transfers.fetching.contains(content)

@@ -74,7 +74,7 @@ impl fmt::Display for LeftOut {
                  subdirectories; the previous rules still apply"
             ),
             Self::Corrupt => f.write_str(
-                "it is corrupt on this disk, and no reachable node has an intact copy: restore it \
+                "it is corrupt on this disk, and no reachable host has an intact copy: restore it \
                  from a backup, or replace it with a copy of itself to accept the damage",
             ),
             Self::Refused(why) => write!(f, "it {why}"),

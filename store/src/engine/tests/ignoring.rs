@@ -204,7 +204,7 @@ fn a_deleted_directory_stays_for_its_ignored_files_and_is_listed() {
     assert_quiet(&mut fleet);
     let lines = fleet.hosts[1].engine().store_status().unwrap().ignoring;
     assert!(
-        lines.iter().any(|line| line.starts_with("d/sub: was deleted on another node")),
+        lines.iter().any(|line| line.starts_with("d/sub: was deleted on another host")),
         "{lines:?}"
     );
     // A start finds the same.

@@ -46,7 +46,7 @@ fn a_deletion_on_a_paused_node_has_one_reason() {
     assert_eq!(status.undecided, 1);
     assert_eq!(
         status.waiting,
-        ["gone: is waiting because the node is paused: run `pickbox resume`"]
+        ["gone: is waiting because the host is paused: run `pickbox resume`"]
     );
     assert!(status.alarms[0].text.contains("1 local changes"), "{:?}", status.alarms);
     let [work] = &pending(&mut fleet, 0, "gone")[..] else { panic!("one reason") };

@@ -89,7 +89,7 @@ fn nothing_is_placed_or_proposed_before_the_scan_has_ended() {
     let engine = fleet.hosts[1].engine();
     assert_eq!(engine.gates().check(Activity::Place), Err(Halt::Recovering));
     let waiting = engine.waiting(usize::MAX).unwrap();
-    let why = "mine: is waiting because the node is checking its folder after a power cut";
+    let why = "mine: is waiting because the host is checking its folder after a power cut";
     assert!(waiting.iter().any(|line| line == why), "{waiting:?}");
     fleet.converge();
     assert_eq!(fleet.hosts[0].read("mine"), "written during the scan");

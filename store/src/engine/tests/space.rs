@@ -99,7 +99,7 @@ fn who_has_no_room_for_a_file_is_named() {
         engine.event(Event::Content(ContentEvent::Refused { ticket, peer, reason })).unwrap();
     }
     let waiting = engine.store_status().unwrap().waiting;
-    let expected = "big: waiting until a majority of the nodes can store it: node2 has no space for it, \
+    let expected = "big: waiting until a majority of the hosts can store it: node2 has no space for it, \
                     node3 cannot write to its disk";
     assert_eq!(waiting, [expected]);
     engine.event(Event::Content(ContentEvent::Changed(ticket))).unwrap();

@@ -74,6 +74,6 @@ fn trouble_on_one_node_is_seen_from_all() {
     cluster.kill(2);
     cluster.await_that("no majority", |cluster| status(cluster, 0).0 == Some(2));
     let (_, text) = status(&cluster, 0);
-    assert!(text.contains("1 of 3 voters can be reached and 2 are needed"), "{text}");
+    assert!(text.contains("1 of 3 hosts that vote can be reached and 2 are needed"), "{text}");
     assert!(text.contains("node2: cannot be reached from node1 at 127.0.0.1:"), "{text}");
 }

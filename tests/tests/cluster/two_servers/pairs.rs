@@ -1,13 +1,13 @@
 //! Two servers: what a load balancer is told, going on alone, and flags that are for one start.
 
 use std::fs::{self, Permissions};
-use std::io::Write as _;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use pickbox_admin::status::MemberRole;
 use pickbox_tests::cluster::{Cluster, tool_program};
+use pickbox_tests::needs::{ROOT, lacks};
 
 /// A user who is not root (nobody, on most systems).
 const NOBODY: u32 = 65534;
@@ -52,7 +52,7 @@ fn the_survivor_serves_and_the_host_that_was_left_behind_does_not() {
     cluster.await_converged();
     await_route(&cluster, 1, "/serving", 200);
     cluster.await_that("all is well", |it| it.status(1).is_some_and(|it| it.reasons.is_empty()));
-    assert!(tool(&cluster, 1, &["status"]).contains("two voters: if node1 or node2 fails"));
+    assert!(tool(&cluster, 1, &["status"]).contains("two hosts vote: if node1 or node2 fails"));
     cluster.kill(1);
     await_route(&cluster, 0, "/ready", 503);
     assert_eq!(cluster.daemon(0).monitor("/serving", "").unwrap().status, 200);
@@ -130,8 +130,7 @@ fn flags_for_one_start_apply_once() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn root_recovers_the_state_of_another_user_and_leaves_it_to_that_user() {
-    if !rustix::process::geteuid().is_root() {
-        let _ = writeln!(std::io::stderr(), "skipped: only root can start daemons of another user");
+    if lacks(&[ROOT]) {
         return;
     }
     let mut cluster = Cluster::start(1);

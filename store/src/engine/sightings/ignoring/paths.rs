@@ -133,7 +133,7 @@ impl Engine {
                 self.sightings.ignoring.kept.remove(&id);
             } else if let Some(path) = self.path_of_row(id)? {
                 lines.push(format!(
-                    "{path}: was deleted on another node, but is kept here because it \
+                    "{path}: was deleted on another host, but is kept here because it \
                      contains ignored files"
                 ));
             }
