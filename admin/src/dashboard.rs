@@ -203,7 +203,7 @@ fn metrics_json(get: &Get, result: Result<Reply, Refusal>) -> Answer {
 /// Only clients with read-only or full rights get answers with names of files.
 fn entrusted(get: &Get, ask: impl FnOnce() -> Result<Request, Refusal>) -> Question {
     if !get.is_trusted {
-        let text = "only the user that runs this node, root and members of its reader or admin group may see \
+        let text = "only the user that runs this daemon, root and the users in its reader or admin group may see \
              file names and contents: open this page as one of them, directly or through \
              `ssh -L`";
         return Question::Answered(Answer::text(Status::Forbidden, text));
@@ -298,7 +298,7 @@ fn refused(why: Option<Refusal>) -> Answer {
     let Some(Refusal { code, text }) = why else {
         return Answer::text(
             Status::Internal,
-            "internal error: the node gave an unexpected answer",
+            "internal error: the daemon gave an unexpected answer",
         );
     };
     let status = match code {

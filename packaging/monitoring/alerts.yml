@@ -1,6 +1,6 @@
 # Alerts for Prometheus (rule_files:). docs/reference/settings.md, "Alerts", says what to do about each.
 #
-# pickbox_problem has a series for each problem that `pickbox status` lists, for as long as it lasts. Every node reports
+# pickbox_problem has a series for each problem that `pickbox status` lists, for as long as it lasts. Every host reports
 # the problems of all, so the rules merge the reports. PickboxAlarm covers each kind that has no rule of its own.
 groups:
   - name: pickbox
@@ -18,19 +18,19 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has no leader"
-          description: "This node cannot commit changes. Either a majority of the voters is down, or this node cannot reach them."
+          description: "This host cannot commit changes. Either a majority of the hosts that vote is down, or this host cannot reach them."
       - alert: PickboxDigestsDiffer
         expr: max by (cluster, member) (pickbox_problem{kind="digests-differ"})
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.member }} and another node have different file indexes (root digests)"
-          description: "Run `pickbox status --folder {{ $labels.cluster }}` on each node. The node that differs from the majority reports what to do."
+          summary: "{{ $labels.member }} and another host have different file indexes (root digests)"
+          description: "Run `pickbox status --folder {{ $labels.cluster }}` on each host. The host that differs from the majority reports what to do."
       - alert: PickboxDiskFull
         expr: max by (cluster, member) (pickbox_problem{kind="disk-full"})
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.member }} is full"
-          description: "No data is lost, but replication is stopped on this node until you free some space."
+          description: "No data is lost, but replication is stopped on this host until you free some space."
       - alert: PickboxDeletionsHeld
         expr: max by (cluster, member, hold) (pickbox_problem{kind="held"})
         labels: {severity: warning}
@@ -43,7 +43,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot reach {{ $labels.member }}"
-          description: "Check that member and the network. If another node fails, the cluster may lose its majority."
+          description: "Check that host and the network. If another host fails, the cluster may lose its majority."
       - alert: PickboxNotReady
         expr: pickbox_ready == 0
         for: 15m
@@ -57,14 +57,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Changes are not being written to the folder of {{ $labels.instance }}"
-          description: "`pickbox status` on that node lists the waiting files and the reasons."
+          description: "`pickbox status` on that host lists the waiting files and the reasons."
       - alert: PickboxBlocked
         expr: max by (cluster, member) (pickbox_problem{kind="blocked"})
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "Changes cannot be written to the folder on {{ $labels.member }}"
-          description: "`pickbox status --folder {{ $labels.cluster }}` on that node lists the files and what to do."
+          description: "`pickbox status --folder {{ $labels.cluster }}` on that host lists the files and what to do."
       - alert: PickboxAlarm
         expr: >-
           max by (cluster, kind, member, mirror, directory) (pickbox_problem{
@@ -130,7 +130,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} for a sync"
-          description: "A change is committed only when a majority of the voters has synced it, so slow disks delay all changes."
+          description: "A change is committed only when a majority of the hosts that vote has synced it, so slow disks delay all changes."
       - alert: PickboxUnsteady
         expr: increase(pickbox_leader_changes_total[1h]) > 6
         labels: {severity: warning}
@@ -141,8 +141,8 @@ groups:
         expr: increase(pickbox_refused_connections_total[10m]) > 20
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses connections on its peer port"
-          description: "The daemon's log shows their origin: a removed node, a node of another cluster, or another program."
+          summary: "{{ $labels.instance }} refuses connections on its port for other hosts"
+          description: "The daemon's log shows their origin: a removed host, a host of another cluster, or another program."
       - alert: PickboxConflicts
         expr: pickbox_open_conflicts > 0
         for: 1h

@@ -41,7 +41,7 @@ function rightsText({ rights, rights_max: limit }) {
   if (rights === 'full') return null;
   if (limit === rights) return 'The daemon that serves this page lacks full rights in this folder. To work in it, give the folder a dashboard-port of its own, and open that port.';
   if (rights === 'read') return 'You may read this folder. Only root, the daemon’s user and the folder’s admin group may change it.';
-  return 'File names and actions are hidden. Open this page as root, as the daemon’s user or as a member of the folder’s reader or admin group, directly or through ssh -L.';
+  return 'File names and actions are hidden. Open this page as root, as the daemon’s user or as a user in the folder’s reader or admin group, directly or through ssh -L.';
 }
 
 /** @param {?Folder} folder */

@@ -31,7 +31,7 @@ function holdCard({ node_id: host, overwrites }, hold) {
     actionButton('Approve', {
       title: `Approve the changes of ${host}`,
       text: isOfRules || isOfRename
-        ? 'Many files are ignored after this change. They stay on each member, but are no longer replicated, and leave mirrors and copies.'
+        ? 'Many files are ignored after this change. They stay on each host, but are no longer replicated, and leave mirrors and copies.'
         : `The files are ${fate} on all other hosts too.`,
       verb: `${verb} on all hosts`,
       fields: { action: 'approve', hold: hold.id },

@@ -20,6 +20,9 @@ const SIGNS = {
   bad: 'M8 3h8l5 5v8l-5 5H8l-5-5V8z M9 9l6 6 M15 9l-6 6',
 };
 
+/** @type {Record<string, string>} */
+const ROLES = { voter: 'votes', learner: 'does not vote', staging: 'votes once it has caught up' };
+
 /** @param {Status} status @param {string} name */
 const memberProblems = ({ reasons }, name) => reasons.filter((it) => !it.is_mirror && it.node_id === name);
 
@@ -28,7 +31,7 @@ const isPaused = (status, node) => node.reached === 'yes' && memberProblems(stat
 
 /** @param {Status} status */
 function verdictText(status) {
-  if (status.is_removed) return 'This host is no longer a member. Open the dashboard of a current member to see the others.';
+  if (status.is_removed) return 'This host was removed from the cluster. Open the dashboard of another host to see the cluster.';
   if (status.verdict === 'no-quorum') return 'Nothing is replicated until more than half of the hosts are reachable again.';
   if (status.verdict === 'degraded') return 'These problems need attention:';
   if (status.nodes.some((node) => node.behind || node.pending)) return 'Changes are being replicated.';
@@ -69,7 +72,7 @@ function hostState(status, node) {
 function hostCard(status, node) {
   const disk = node.reached === 'yes' && node.disk;
   const details = {
-    Role: node.leads ? 'leader' : node.member,
+    Role: node.leads ? 'leader' : (ROLES[node.member] ?? node.member),
     Term: number(node.term),
     Committed: number(node.commit_index),
     'In folder': number(node.placed_index),

@@ -11,6 +11,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use pickbox_tests::cluster::{Browser, Cluster, LOOK_AGAIN, free_pair};
+use pickbox_tests::needs::lacks;
 use serde_json::json;
 
 use crate::guarantees::files::noise;
@@ -55,16 +56,45 @@ fn await_texts(browser: &Browser, selector: &str, wanted: &[&str]) {
     browser.await_that(&format!("{}.join() === {}.join()", texts_script(selector), json!(wanted)));
 }
 
+/// The prose of the page, a line for each text or label. It includes what is folded away, but neither commands
+/// nor their output.
+const PROSE: &str = "
+    const page = document.documentElement.cloneNode(true);
+    page.querySelectorAll('code, #result, noscript').forEach((it) => it.remove());
+    const labels = ['title', 'aria-label', 'placeholder', 'alt', 'data-label'];
+    return [...page.querySelectorAll('*')].flatMap((element) => [
+        ...[...element.childNodes].filter((it) => it instanceof Text).map((it) => it.data),
+        ...labels.map((name) => element.getAttribute(name)),
+    ]).filter(Boolean);
+";
+
+/// The page calls a machine a host and trouble a problem. Names such as `node1` and paths are no words.
+fn assert_one_word_for_one_thing(browser: &Browser) {
+    const OTHER_WORDS: [&str; 8] =
+        ["server", "node", "member", "voter", "learner", "peer", "alarm", "notice"];
+    for text in serde_json::from_value::<Vec<String>>(browser.run(PROSE)).unwrap() {
+        let lower = text.to_lowercase();
+        let mut words = lower.split(|it: char| !it.is_alphanumeric() && !"/-_".contains(it));
+        let other = words.find(|word| OTHER_WORDS.contains(&word.trim_end_matches('s')));
+        assert_eq!(other, None, "{text}");
+    }
+}
+
 /// The key Enter in `WebDriver`.
 const ENTER: &str = "\u{e007}";
 
-/// Uses the first link or button whose text begins so, by keyboard, once the view has loaded.
+/// Uses the first link or button whose text begins so, by keyboard, once the view has loaded. The wording of
+/// each view and dialog that a test passes is checked here.
 pub(crate) fn press(browser: &Browser, label: &str) {
-    browser.await_that(&format!(
+    let focus = format!(
         "!document.querySelector('[aria-busy]') && [...document.querySelectorAll('a, button')].some((it) =>
             it.textContent.startsWith({}) && (it.focus(), document.activeElement === it))",
         json!(label)
-    ));
+    );
+    browser.await_that(&focus);
+    assert_one_word_for_one_thing(browser);
+    // The page may have replaced the element meanwhile.
+    browser.await_that(&focus);
     browser.type_keys(ENTER);
     // The events that the key causes are handled by the next frame.
     let _ =
@@ -78,8 +108,9 @@ pub(crate) fn confirm(browser: &Browser, verb: &str) {
     press(browser, "Close");
 }
 
-/// No name or content has become a part of the page, and no script has failed.
+/// No name or content has become a part of the page, no script has failed, and the wording is right.
 fn assert_unharmed(browser: &Browser) {
+    assert_one_word_for_one_thing(browser);
     assert_eq!(browser.run("return document.querySelectorAll('img, script').length"), 2);
     let errors = browser.errors();
     assert!(!errors.contains("Security") && !errors.contains("Uncaught"), "{errors}");
@@ -103,6 +134,9 @@ pub(crate) fn quarrel(cluster: &Cluster, path: &str) {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_file_that_is_being_sent_is_shown_and_not_called_arrived() {
+    if lacks(&["chromedriver"]) {
+        return;
+    }
     let (cluster, port) = cluster("--bulk-rate=64K");
     let browser = Browser::start(&[]);
     browser.open(&format!("http://localhost:{port}/"));
@@ -130,6 +164,9 @@ fn a_file_that_is_being_sent_is_shown_and_not_called_arrived() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn the_dashboard_goes_on_when_its_node_dies() {
+    if lacks(&["chromedriver"]) {
+        return;
+    }
     let (mut cluster, port) = cluster(HOLD);
     for number in 0..20 {
         cluster.write(0, &format!("f{number}"), "content");
@@ -157,7 +194,10 @@ fn the_dashboard_goes_on_when_its_node_dies() {
         .await_that("document.querySelector('.node[data-reached=no] h3')?.textContent === 'node1'");
     browser.await_that("document.querySelector('#link').dataset.state === 'live'");
     browser.picture("without-its-leader");
+    assert_one_word_for_one_thing(&browser);
     cluster.kill(1);
+    browser.await_text("No changes can be committed");
+    assert_one_word_for_one_thing(&browser);
     cluster.kill(2);
     browser.await_that("document.title === 'Disconnected · Pickbox'");
     browser.picture("stale");
@@ -257,6 +297,9 @@ const FRAMES: &str = "
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_hostile_page_gets_nothing() {
+    if lacks(&["chromedriver"]) {
+        return;
+    }
     let (cluster, port) = cluster(HOLD);
     cluster.write(0, "secret", "content");
     cluster.await_converged();

@@ -6,6 +6,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::process::Command;
 
 use pickbox_tests::cluster::{Browser, Cluster, HookRunner, env_number, tool_program};
+use pickbox_tests::needs::lacks;
 use serde_json::{Value, json};
 
 use super::{
@@ -28,6 +29,9 @@ fn paste(cluster: &Cluster, browser: &Browser, start: &str) {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_problem_is_one_line_and_a_repaired_hook_is_ok() {
+    if lacks(&["chromedriver"]) {
+        return;
+    }
     let (cluster, port) = cluster(HOLD);
     let browser = open(port);
     let report = |runs: u32, failure: Value| {
@@ -50,6 +54,8 @@ fn a_problem_is_one_line_and_a_repaired_hook_is_ok() {
     cluster.assert_prints(0, &["pause"], 0, &[]);
     report(7, failure("no file `x`"));
     browser.await_text("no file `x`");
+    browser.await_text("Replication is paused");
+    assert_unharmed(&browser);
     paste(&cluster, &browser, "pickbox resume");
     assert_eq!(browser.run("return document.activeElement.tagName"), "SUMMARY");
 
@@ -62,6 +68,9 @@ fn a_problem_is_one_line_and_a_repaired_hook_is_ok() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn the_hook_of_a_replaced_host_is_shown_as_missing() {
+    if lacks(&["chromedriver"]) {
+        return;
+    }
     let (mut cluster, port) = cluster(HOLD);
     let mut runner = HookRunner::new(&cluster, 2);
     add_alert(&runner, "page");
@@ -74,11 +83,15 @@ fn the_hook_of_a_replaced_host_is_shown_as_missing() {
     await_texts(&browser, "#hooks .badge", &["missing"]);
     browser.await_text("Hook page is missing");
     browser.picture("missing-hook");
+    assert_unharmed(&browser);
 }
 
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn all_files_that_another_host_holds_are_listed_in_pages() {
+    if lacks(&["chromedriver"]) {
+        return;
+    }
     let (cluster, port) = cluster(HOLD);
     let count = env_number("FILES", 600);
     let paths: Vec<String> = (0..count).map(|number| format!("many/f{number:06}")).collect();
@@ -117,6 +130,9 @@ fn all_files_that_another_host_holds_are_listed_in_pages() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn the_cuts_of_a_service_share_rows_and_a_pinned_one_lists_its_files() {
+    if lacks(&["chromedriver"]) {
+        return;
+    }
     let (cluster, port) = cluster("--hold-deletes=25,1");
     let owner = serve(&cluster, 1);
     work(&cluster, 1, &fill("many"));
@@ -158,6 +174,9 @@ fn the_cuts_of_a_service_share_rows_and_a_pinned_one_lists_its_files() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn the_page_shows_how_to_add_a_host() {
+    if lacks(&["chromedriver"]) {
+        return;
+    }
     let (cluster, port) = cluster(HOLD);
     let browser = open(port);
     browser.await_text("Add a host");
@@ -167,6 +186,7 @@ fn the_page_shows_how_to_add_a_host() {
     // The others would change this machine, so only their words are checked.
     let commands = texts(&browser, "#joining .command code");
     assert_eq!(commands.len(), 5);
+    assert_unharmed(&browser);
     for command in commands {
         let command = command.rsplit(" && ").next().unwrap();
         let words = command.split(' ').skip(1).chain(["--help"]);
