@@ -31,6 +31,19 @@ struct Notes {
     owners: BTreeMap<(AccountKind, Account), BTreeSet<Renumbering>>,
     /// The numbers that the ACL entries for an account may have; `None` for entries that are left out.
     listed: BTreeMap<(AccountKind, Principal), BTreeSet<Option<u32>>>,
+    /// Accounts of ACLs from before 0.5.0, which did not note the entries that it left out.
+    unrecorded: BTreeSet<(AccountKind, Principal)>,
+}
+
+impl Notes {
+    /// Keeps the notes about the accounts that ACLs name. Those without a note are unrecorded.
+    fn keep_listed(&mut self, mut used: BTreeSet<(AccountKind, Principal)>) {
+        self.listed.retain(|account, _| used.contains(account));
+        used.retain(|account| {
+            self.unrecorded.contains(account) || !self.listed.contains_key(account)
+        });
+        self.unrecorded = used;
+    }
 }
 
 /// The notes, in memory and on the disk.
@@ -40,8 +53,6 @@ pub(in crate::engine) struct StandIns {
     /// What the next run needs: `current`, and the corrections that are not synced yet.
     durable: Notes,
     is_unsaved: bool,
-    /// Accounts of ACLs from before 0.5.0, which did not note the entries that it left out.
-    unrecorded: BTreeSet<(AccountKind, Principal)>,
     /// Whether a power cut may have undone corrections that the rows show.
     may_be_undone: bool,
     /// Says whether the finished corrections have reached the disk.
@@ -60,8 +71,7 @@ impl StandIns {
     /// Compares the notes with the accounts that the rows use at the start.
     pub(super) fn resume(&mut self, census: &Census) {
         let listed = census.all().filter(|used| matches!(used, AccountUse::Listed { .. }));
-        self.unrecorded = listed.map(AccountUse::account).collect();
-        self.current.listed.retain(|account, _| self.unrecorded.remove(account));
+        self.current.keep_listed(listed.map(AccountUse::account).collect());
     }
 
     /// Whether a file of this account still belongs to it after its number has changed so.
@@ -113,15 +123,18 @@ impl StandIns {
         accounts: &mut Accounts,
     ) -> Result<bool, AccountUnknown> {
         let (key, id) = ((kind, who.clone()), accounts.id_of(kind, who)?);
-        if id.is_some() && self.unrecorded.contains(&key) {
-            return Ok(true);
+        if id.is_none() {
+            self.current.unrecorded.remove(&key);
         }
-        self.unrecorded.remove(&key);
+        let is_unrecorded = self.current.unrecorded.contains(&key);
+        if is_unrecorded {
+            self.is_unsaved |= self.durable.unrecorded.insert(key.clone());
+        }
         self.is_unsaved |= self.durable.listed.entry(key.clone()).or_default().insert(id);
         let numbers = self.current.listed.entry(key).or_default();
         numbers.insert(id);
         if id.is_some() {
-            return Ok(numbers.len() > 1);
+            return Ok(is_unrecorded || numbers.len() > 1);
         }
         for former in numbers.iter().flatten() {
             if accounts.id_of(kind, &Principal::Number(*former))?.is_none() {
@@ -191,12 +204,12 @@ impl StandIns {
 
     /// Whether it is unknown if the entries for an account were left out.
     pub(in crate::engine) fn is_unrecorded(&self, kind: AccountKind, who: &Principal) -> bool {
-        self.unrecorded.contains(&(kind, who.clone()))
+        self.current.unrecorded.contains(&(kind, who.clone()))
     }
 
     /// All ACL entries for an account have this number now.
     pub(super) fn end_listed(&mut self, account: (AccountKind, Principal), id: Option<u32>) {
-        self.unrecorded.remove(&account);
+        self.current.unrecorded.remove(&account);
         self.current.listed.insert(account, BTreeSet::from([id]));
     }
 
@@ -245,6 +258,25 @@ mod tests {
     fn host() -> impl Strategy<Value = Vec<(&'static str, u32)>> {
         (subsequence(NAMES.to_vec(), 0..=4), Just(vec![1, 2, 3, 4, 5]).prop_shuffle())
             .prop_map(|(names, numbers)| names.into_iter().zip(numbers).collect())
+    }
+
+    /// The first run after an upgrade adds entries for an account, and is killed before they are synced.
+    #[test]
+    fn the_next_run_knows_the_number_of_entries_that_were_added() {
+        let alice = Principal::Name("alice".into());
+        let start = |notes: &Notes| {
+            let mut current = notes.clone();
+            current.keep_listed(BTreeSet::from([(AccountKind::User, alice.clone())]));
+            StandIns { current, durable: notes.clone(), ..StandIns::default() }
+        };
+        let must_correct = |run: &mut StandIns, account| {
+            run.note_listed(AccountKind::User, &alice, &mut Accounts::fake(&[account])).unwrap()
+        };
+        let mut first = start(&Notes::default());
+        assert!(must_correct(&mut first, ("alice", 2000)));
+        assert!(!first.is_saved(), "the correction waits for its note");
+        assert!(must_correct(&mut start(&first.durable), ("alice", 2000)), "it may be unfinished");
+        assert!(must_correct(&mut start(&first.durable), ("bob", 2000)), "bob must not get them");
     }
 
     proptest! {
