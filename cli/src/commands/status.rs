@@ -163,7 +163,7 @@ fn for_people(report: &StatusReport, adviser: &Adviser) -> String {
         text.extend(["\n", &writers]);
     }
     if let Some(words) = report.two_voters_words() {
-        text.extend(["\ntwo hosts vote: ", &adviser.message(&words), "\n"]);
+        text.extend(["\ntwo voters: ", &adviser.message(&words), "\n"]);
     }
     if let Some(words) = &report.upgrade {
         text.extend(["\nupgrade: ", words, "\n"]);

@@ -63,7 +63,7 @@ fn add_host(network: &mut Network, home: &Path, number: usize) -> Shell {
 }
 
 #[test]
-#[ignore = "needs built daemons: make test-hosts"]
+#[ignore = "needs built daemons: make test-cluster"]
 fn every_example_of_the_help_works_as_printed() {
     if !are_wanted() {
         return;

@@ -52,7 +52,7 @@ fn the_survivor_serves_and_the_host_that_was_left_behind_does_not() {
     cluster.await_converged();
     await_route(&cluster, 1, "/serving", 200);
     cluster.await_that("all is well", |it| it.status(1).is_some_and(|it| it.reasons.is_empty()));
-    assert!(tool(&cluster, 1, &["status"]).contains("two hosts vote: if node1 or node2 fails"));
+    assert!(tool(&cluster, 1, &["status"]).contains("two voters: if node1 or node2 fails"));
     cluster.kill(1);
     await_route(&cluster, 0, "/ready", 503);
     assert_eq!(cluster.daemon(0).monitor("/serving", "").unwrap().status, 200);
