@@ -74,6 +74,11 @@ impl LiveFile {
         Ok(Self { original: Some(Box::new(original)), ..Self::as_it_is(copy)? })
     }
 
+    /// A snapshot that is only to be read from now on, and so need not keep its original open.
+    pub(crate) fn without_original(self) -> Self {
+        Self { original: None, ..self }
+    }
+
     /// Reads a version of the database `file` through `view`.
     pub(crate) fn viewing(view: DatabaseView, file: File) -> Result<Self, ReadError> {
         let expect = Stat { size: view.size()?, ..view.look()? };

@@ -38,6 +38,8 @@ impl ContentWorker {
         if is_shared {
             self.sole_copies.0.remove(&stat.ino);
         } else {
+            // Once another version has replaced the original, an open descriptor would count as a program's.
+            let file = file.without_original();
             self.sole_copies.0.insert(stat.ino, SoleCopy { content, file, made: self.now() });
         }
     }
