@@ -110,10 +110,12 @@ impl Engine {
         for (_, id) in self.inbound.outdated.all().take(CHECKED_MAX) {
             blocked.extend(self.needs_person(id)?.then_some(id));
         }
+        // A former file that is not read yet may be one that the log has deleted.
+        let has_unknown_files = self.adopts_former() && !self.has_adopted();
         Ok(FolderProgress {
             placed: self.placed_index(),
             blocked: blocked.into_iter().filter_map(|id| Some((self.lacks_since(id)?, id))).min(),
-            can_vouch: self.may(Activity::Vouch) && !self.misses_rules(),
+            can_vouch: self.may(Activity::Vouch) && !self.misses_rules() && !has_unknown_files,
             is_halted: !self.may(Activity::Barrier),
         })
     }

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 
 use rustix::io::Errno;
 
-use super::fleet::{Fleet, rel};
+use super::fleet::{Fleet, rel, share};
 use super::tools::copy_tree;
 use crate::agreed::level::Level;
 use crate::engine::fatal::Fatal;
-use crate::engine::ports::WatchRequest;
+use crate::engine::ports::{Answer, Query, Scope, WatchRequest};
 use crate::engine::{Event, FolderRule};
 use crate::name::{Name, RelPath};
 use crate::observation::{Observation, Seen, Sighting};
@@ -26,6 +26,13 @@ struct Backup {
 }
 
 impl Backup {
+    fn take(fleet: &Fleet) -> Self {
+        let host = &fleet.hosts[0];
+        let backup = Self { folder: host.state().with_file_name("backup"), stamp: stamp(fleet) };
+        copy_tree(&host.path(""), &backup.folder);
+        backup
+    }
+
     /// Makes one, changes all files, and stops the host.
     fn outdated(fleet: &mut Fleet) -> Self {
         fleet.settle();
@@ -33,9 +40,7 @@ impl Backup {
             fleet.hosts[0].write(name, name);
         }
         fleet.converge();
-        let host = &fleet.hosts[0];
-        let backup = Self { folder: host.state().with_file_name("backup"), stamp: stamp(fleet) };
-        copy_tree(&host.path(""), &backup.folder);
+        let (backup, host) = (Self::take(fleet), &fleet.hosts[0]);
         fs::write(backup.folder.join("unknown"), "unknown").unwrap();
         fs::remove_file(host.path("deleted")).unwrap();
         fs::rename(host.path("renamed"), host.path("moved")).unwrap();
@@ -101,6 +106,35 @@ fn a_file_that_is_read_only_after_a_checkpoint_is_adopted_too() {
     assert!(!fleet.hosts[1].path("deleted").exists());
     fleet.checkpoint(0);
     assert!(!fleet.hosts[0].engine().adopts_former());
+}
+
+#[test]
+fn a_wait_does_not_end_while_a_deleted_file_is_still_unread() {
+    let mut fleet = Fleet::of(2, Level::UNTRACK);
+    fleet.settle();
+    share(&mut fleet, 0, "deleted", "deleted");
+    let backup = Backup::take(&fleet);
+    fs::remove_file(fleet.hosts[0].path("deleted")).unwrap();
+    fleet.converge();
+    fleet.stop(0);
+    backup.restore_disk(&fleet);
+    fleet.start(0);
+    fleet.commit(0);
+    while fleet.deliver(0) {}
+    let name = Name::new("deleted").unwrap();
+    let top = fleet.hosts[0].engine().disk.folder.dir(&RelPath::root()).unwrap();
+    let stat = top.stat(&name).unwrap();
+    fleet.sight(0, Sighting::WalkStarted(rel("")));
+    fleet.sight(0, Sighting::Saw(Observation::from_walk((&RelPath::root(), 0), &name, stat)));
+    fleet.sight(0, Sighting::WalkDone { top: rel(""), complete: true });
+    let index = Some(fleet.hosts[0].engine().index.position().index);
+    let wait = Query::Wait { index, scope: Scope::Here, below: rel(""), timeout_ms: 600_000 };
+    let answers = fleet.ask_only(0, wait);
+    fleet.pass(0, 1);
+    assert!(answers.try_recv().is_err(), "the file is still in the folder");
+    fleet.converge();
+    assert!(matches!(answers.try_recv(), Ok(Answer::Placed(_))));
+    assert!(!fleet.hosts[0].path("deleted").exists());
 }
 
 #[test]
