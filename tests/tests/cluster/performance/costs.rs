@@ -39,11 +39,14 @@ const REPLACING_CALLS_MAX: [(&str, u64); 7] = [
 /// How often all threads made a call so far. Writes to the index do not count: a checkpoint makes them once a minute,
 /// so it depends on the speed of the machine whether one falls into a burst.
 fn calls(traces: &Path, call: &str) -> u64 {
-    let (files, start) = (fs::read_dir(traces).unwrap().flatten(), format!("{call}("));
+    let start = format!("{call}(");
     let is_checkpoint = |line: &str| call == "pwrite64" && line.contains("/index.redb>");
-    let count = |text: String| {
-        text.lines().filter(|line| line.starts_with(&start) && !is_checkpoint(line)).count()
-    };
+    count_lines(traces, |line| line.starts_with(&start) && !is_checkpoint(line))
+}
+
+fn count_lines(traces: &Path, counts: impl Fn(&str) -> bool) -> u64 {
+    let files = fs::read_dir(traces).unwrap().flatten();
+    let count = |text: String| text.lines().filter(|line| counts(line)).count();
     let all: usize = files.map(|file| count(fs::read_to_string(file.path()).unwrap())).sum();
     all.try_into().unwrap()
 }
@@ -68,11 +71,11 @@ fn traced(root: &Path, nodes: usize) -> (Cluster, PathBuf) {
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_restart_takes_few_calls_for_a_directory() {
     const DIRECTORIES: u64 = 1_000;
-    /// For ten directories. Each is opened for its watch and for its listing, and looked at from above, from within, and for its rules.
+    /// For ten directories. Each is opened for its watch and for its listing, and looked at from within and for its rules.
     const CALLS_MAX: [(&str, u64); 5] = [
         ("openat2", 13),
         ("openat", 15),
-        ("statx", 36),
+        ("statx", 23),
         ("getdents64", 21),
         ("inotify_add_watch", 11),
     ];
@@ -91,11 +94,20 @@ fn a_restart_takes_few_calls_for_a_directory() {
     fs::create_dir(cluster.path(0, "last")).unwrap();
     cluster.await_converged();
     cluster.terminate(0);
-    let before = CALLS_MAX.map(|(call, _)| calls(&traces, call));
+    let is_from_above = |line: &str| line.starts_with("statx(") && line.contains("/node1>, \"d");
+    let others = |call: &str| {
+        let start = format!("{call}(");
+        count_lines(&traces, |line| line.starts_with(&start) && !is_from_above(line))
+    };
+    let looks_before = count_lines(&traces, is_from_above);
+    let before = CALLS_MAX.map(|(call, _)| others(call));
     cluster.daemon_mut(0).start();
     cluster.await_agreement();
+    // A directory is looked at from above after its listing, and before it too if the walk is slow to reach it.
+    let looks = count_lines(&traces, is_from_above) - looks_before;
+    assert!((1..=2 * DIRECTORIES).contains(&looks), "{looks} looks at {DIRECTORIES} directories");
     for ((call, most), before) in CALLS_MAX.into_iter().zip(before) {
-        let count = calls(&traces, call) - before;
+        let count = others(call) - before;
         assert!(count <= most * DIRECTORIES / 10, "{call}: {count} for {DIRECTORIES} directories");
     }
 }
