@@ -44,7 +44,7 @@ pub struct DoctorArguments {
     data_dir: Option<PathBuf>,
 
     /// state directory to check (default: that of the running daemon or its settings; for a folder that is not set
-    /// up yet, the one that `pickbox setup` would use)
+    /// up yet, the one that `pickbox setup` would use, or without root .FOLDER.pickbox next to it)
     #[argh(option)]
     state_dir: Option<PathBuf>,
 

@@ -81,7 +81,9 @@ impl CheckedNode {
         }
         let configuration = read(&words)?;
         let mut options = configuration.check(&["pickbox"])?;
+        // Only root can run `setup`. Other users start the daemon by hand, with its state beside the folder.
         if arguments.data_dir.is_some()
+            && rustix::process::geteuid().is_root()
             && !has_settings
             && !["state-dir", "work-dir"].iter().any(|it| configuration.has(it))
             && !holds_state(&options.state_dir)
@@ -151,7 +153,11 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let line = format!("--config none --data-dir {}/a", root.path().display());
         let state = || checked(&line, None).directories.unwrap().1;
-        assert_eq!(state(), Path::new("/var/lib/pickbox/state"));
+        if rustix::process::geteuid().is_root() {
+            assert_eq!(state(), Path::new("/var/lib/pickbox/state"));
+        } else {
+            assert!(state().ends_with(".a.pickbox"));
+        }
         std::fs::create_dir(root.path().join(".a.pickbox")).unwrap();
         std::fs::write(root.path().join(".a.pickbox/identity"), "").unwrap();
         assert!(state().ends_with(".a.pickbox"));
