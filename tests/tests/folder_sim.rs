@@ -103,6 +103,7 @@ mod tests {
             "judged: a flush under cuts",
             "judged: that cut is not the last state",
             "judged: a restore gives a cut",
+            "store: a queued write lands",
         ];
         for seed in (0..SEEDS_FOR_ALL).filter(|seed| has_feature(*seed, "Cuts")) {
             let report = run(Options { seed, steps: 10 });
@@ -119,10 +120,10 @@ mod tests {
     /// In this seed, cuts begin again on a paused node that has unsent new files, and its daemon restarts before the first cut.
     #[test]
     fn the_first_cut_after_a_restart_has_the_files_that_were_never_sent() {
-        let options = Options { seed: 227_000_153, steps: 400 };
+        let options = Options { seed: 227_000_153, steps: 10 };
         let report = run(options).unwrap_or_else(|failure| panic!("{failure}"));
         assert!(
-            report.tally.of("excused: cuts keep failing") > 0,
+            report.tally.of("cuts: they begin beside unsent files, and the daemon restarts") > 0,
             "the seed draws another story now"
         );
     }

@@ -348,7 +348,7 @@ fn barrier(answer: Answer) -> Result<Reply, Refusal> {
 
 /// What a flush could not bring into the log.
 fn partial_words(partial: &Partial) -> String {
-    let Partial { index, open, held, has_overwrites, unreadable } = partial;
+    let Partial { index, open, held, has_overwrites, unreadable, lacks_cut } = partial;
     let mut parts = vec![format!(
         "{} open, {} held, {} unreadable; those files were not committed, but everything else \
          is committed at index {index}",
@@ -356,6 +356,11 @@ fn partial_words(partial: &Partial) -> String {
     )];
     if *has_overwrites {
         parts.push("overwrites are held until you approve or reject them".to_owned());
+    }
+    if *lacks_cut {
+        parts.push(
+            "the cuts of a service keep failing, so none of its changes was committed: see `pickbox status`".to_owned(),
+        );
     }
     for (what, named) in [("open", open), ("held", held), ("unreadable", unreadable)] {
         parts.extend(named.paths.iter().map(|path| format!("{what}: {path}")));

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use crossbeam_channel::Sender;
 use mio::{Token, Waker};
-use pickbox_types::cuts::{PauseAnswer, PauseMessage, PauseStep};
+use pickbox_types::cuts::PauseAnswer;
+use pickbox_types::cuts::open::PauseReport;
 use pickbox_types::files::{FileAnswer, FileQuery, Transaction};
 use pickbox_types::forget::{ForgetMode, ForgetReport};
 use pickbox_types::hook_roster::HostHook;
@@ -133,7 +134,7 @@ pub enum Request {
     /// Changes a service.
     ChangeService(ServiceChange),
     /// The next step of a supervisor that pauses its service for cuts.
-    PauseService(PauseMessage),
+    PauseService(PauseReport),
     /// Forget the old versions of a path.
     Forget(RelPath, ForgetMode),
     /// Keep the latest report of a hook on this host.
@@ -193,10 +194,7 @@ impl Request {
             Self::File(FileQuery::Transact(transaction), _) => {
                 size_of::<Self>() + txn::held_bytes(transaction)
             }
-            Self::PauseService(PauseMessage {
-                step: PauseStep::Ready { open, .. } | PauseStep::Paused { open, .. },
-                ..
-            }) => size_of::<Self>() + size_of_val(open.as_slice()),
+            Self::PauseService(report) => size_of::<Self>() + size_of_val(report.list()),
             _ => size_of::<Self>(),
         }
     }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use pickbox_types::cuts::PauseMessage;
+use pickbox_types::cuts::PAUSE_MAX_MS_ENDED;
+use pickbox_types::cuts::open::PauseReport;
 use pickbox_types::requests::Freshness;
 use pickbox_types::services::{
     SERVICE_NAME_BYTES_MAX, SERVICES_MAX, ServiceAction, ServiceChange, ServiceRefusal,
@@ -17,7 +18,7 @@ use crate::protocol::rules;
 /// So many open files fit into the line of a `SERVICE PAUSE`.
 pub const OPEN_INODES_MAX: usize = 32_000;
 /// How long its answer may take. The last cut of a service that has ended has no other limit.
-pub const PAUSE_ANSWER_MAX: Duration = Duration::from_mins(2);
+pub const PAUSE_ANSWER_MAX: Duration = Duration::from_millis(PAUSE_MAX_MS_ENDED);
 
 /// Parses what follows `SERVICE`.
 pub(super) fn parse(text: &[u8]) -> Result<Request, Refusal> {
@@ -68,8 +69,8 @@ pub fn line(change: &ServiceChange) -> String {
 }
 
 /// The request line for a step of a pause.
-pub(crate) fn pause_line(message: &PauseMessage) -> String {
-    format!("SERVICE PAUSE {}", serde_json::to_string(message).unwrap_or_default())
+pub(crate) fn pause_line(report: &PauseReport) -> String {
+    format!("SERVICE PAUSE {}", serde_json::to_string(report).unwrap_or_default())
 }
 
 /// Why a service was not changed.
@@ -130,7 +131,8 @@ pub(crate) fn refusal(reason: ServiceRefusal) -> Refusal {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_types::cuts::{OpenInode, PauseStep, WriteAccess};
+    use pickbox_types::cuts::open::{IoMode, OpenFile};
+    use pickbox_types::cuts::{PauseMessage, PauseStep, WriteAccess};
     use pickbox_types::files::Index;
     use pickbox_types::name::RelPath;
 
@@ -139,15 +141,26 @@ mod tests {
 
     #[test]
     fn the_longest_message_about_a_pause_fits_into_a_line() {
-        let open = vec![OpenInode { ino: u64::MAX, access: WriteAccess::Appends }; OPEN_INODES_MAX];
+        let file = OpenFile { access: WriteAccess::Appends, io: IoMode::Direct };
+        let open = (0..=u64::MAX).rev().take(OPEN_INODES_MAX).map(|ino| (ino, file)).collect();
         let directory = RelPath::new(vec!["\"".repeat(250); 16].join("/").as_str()).unwrap();
-        let message = PauseMessage {
-            directory,
-            token: Index::new(7),
-            step: PauseStep::Paused { number: u64::MAX, open },
-        };
+        let step = |open| PauseStep::Paused { number: u64::MAX, open };
+        let message = PauseReport::new((directory, Index::new(7)), &open, step);
         let line = pause_line(&message);
         assert!(line.len() <= LINE_BYTES_MAX);
         assert_eq!(parse(split_word(line.as_bytes()).1).unwrap(), Request::PauseService(message));
+    }
+
+    /// An upgrade leaves the supervisor running, and so does the way back.
+    #[test]
+    fn reports_and_the_messages_of_version_0_5_are_read_as_each_other() {
+        let turn = (RelPath::new("app").unwrap(), Index::new(7));
+        let open = [(3, OpenFile { access: WriteAccess::Writes, io: IoMode::Direct })].into();
+        let report =
+            PauseReport::new(turn, &open, |open| PauseStep::Ready { open, pause_max_ms: 5 });
+        let message: PauseMessage = serde_json::from_value(serde_json::json!(report)).unwrap();
+        assert_eq!(message, report.message);
+        let read: PauseReport = serde_json::from_value(serde_json::json!(message)).unwrap();
+        assert_eq!(read, message.into());
     }
 }

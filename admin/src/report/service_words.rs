@@ -1,6 +1,6 @@
 //! The state of a service, in words for people.
 
-use pickbox_types::cuts::CutMode;
+use pickbox_types::cuts::{CutMode, CutTrouble};
 use pickbox_types::kept_cuts::PinnedCut;
 use pickbox_types::services::{HostTrouble, MoveFailure, ServiceState, Turn, TurnEnd};
 use pickbox_types::writers::WriterStatus;
@@ -39,8 +39,11 @@ pub fn lag_words(status: &WriterStatus) -> Option<String> {
 /// Whether a service has cuts, with their pause and lag; `None` if it does not run.
 #[must_use]
 pub fn cut_words(status: &WriterStatus) -> Option<String> {
+    let trouble = status.cuts.as_ref().and_then(|it| it.trouble);
+    let is_failing = !matches!(trouble, None | Some(CutTrouble::NoRoom | CutTrouble::Outsider));
     let mode = match status.cut_mode()? {
         _ if !status.is_running => return None,
+        CutMode::On if is_failing => "failing, so the standbys stay at the last one",
         CutMode::On => "on",
         CutMode::Off => "off, so files are sent one by one",
         CutMode::Failed => "failed, so files are sent one by one",

@@ -13,7 +13,7 @@ use pickbox_host::exit::CliError;
 use pickbox_host::text::duration::seconds;
 use pickbox_host::text::output::say;
 use pickbox_raft::terminal::shell_word;
-use pickbox_store::cuts::PAUSE_MAX_MS_DEFAULT;
+use pickbox_store::cuts::limit::PauseLimit;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
 use pickbox_store::pattern::Pattern;
@@ -69,8 +69,8 @@ pub(crate) struct OwnArguments {
     #[argh(switch)]
     no_cuts: bool,
 
-    /// how long the service may be paused for a cut, a consistent copy of its changed files (default 1s). A pause also
-    /// ends before --ttl is over
+    /// how long the service may be paused for a cut, a consistent copy of its changed files (default 1s, and up to 10s
+    /// if cuts keep failing). A pause also ends before --ttl is over
     #[argh(option, arg_name = "duration", from_str_fn(max_pause::parse))]
     max_pause: Option<Duration>,
 
@@ -188,9 +188,9 @@ pub(crate) fn run_owned(
     let stop_timeout = service.stop_timeout();
     let assignment =
         Assignment { node: status.node_id.clone(), path, ttl, name: service.name(), stop_timeout };
-    let pause_max = arguments.max_pause.unwrap_or(Duration::from_millis(PAUSE_MAX_MS_DEFAULT));
+    let fixed_ms = arguments.max_pause.map(|it| it.as_millis().try_into().unwrap_or(u64::MAX));
     let cuts = CutOptions {
-        pause_max: (!arguments.no_cuts).then_some(pause_max),
+        pause_limit: (!arguments.no_cuts).then(|| PauseLimit::new(fixed_ms)),
         has_no_readers: arguments.no_readers,
         folder: session.folder(),
     };

@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Sender, bounded};
 use pickbox_host::exit::CliError;
+use pickbox_store::cuts::limit::PauseLimit;
 use pickbox_store::files::Index;
 
 use self::dialogue::{Dialogue, TurnLink};
@@ -39,7 +40,7 @@ const TURN_ON_MAX: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub struct CutOptions {
     /// The longest pause. `None` turns cuts off.
-    pub pause_max: Option<Duration>,
+    pub pause_limit: Option<PauseLimit>,
     /// Whether nothing reads the directory on this host while it stands by.
     pub has_no_readers: bool,
     /// The top of the folder on this host, if it is known.
@@ -86,7 +87,7 @@ impl Pauser {
         token: Index,
         options: &CutOptions,
     ) -> Result<Option<Self>, CliError> {
-        let Some(pause_max) = options.pause_max else { return Ok(None) };
+        let Some(limit) = options.pause_limit else { return Ok(None) };
         let ((alive, ended), (unanswered, answered)) = (bounded(0), bounded(0));
         let run = SharedRun::default();
         let turn = TurnLink {
@@ -96,7 +97,7 @@ impl Pauser {
             ended,
             unanswered: Some(unanswered),
         };
-        let dialogue = Dialogue::new(turn, options.folder.as_deref(), pause_max);
+        let dialogue = Dialogue::new(turn, options.folder.as_deref(), limit);
         start_without_signals("pause", move || dialogue.run())?;
         let _ = answered.recv_timeout(TURN_ON_MAX);
         Ok(Some(Self { run, _alive: alive }))

@@ -35,6 +35,7 @@ names! { of_row(Wait), ROWS:
     Wait::Queued(Some(Blocker::LargeFile(_))) => "a row waits: for a large file",
     Wait::Queued(Some(Blocker::StrictOrder(_))) => "a row waits: for order=strict",
     Wait::Queued(Some(Blocker::Commits)) => "a row waits: to stay in step with databases",
+    Wait::Queued(Some(Blocker::Cuts)) => "a row waits: for cuts",
     Wait::Queued(Some(Blocker::Link(_))) => "a row waits: for a symlink",
     Wait::Queued(Some(Blocker::Deletions)) => "a row waits: for deletions inside it",
     Wait::Queued(Some(Blocker::HeldDeletion)) => "a row waits: for a held deletion",

@@ -2,6 +2,7 @@
 
 use super::secured::{Obstacle, Remainder, Secured, SecuredBytes, SecuredDatabase, Trust};
 use super::{FileOrder, Securer, Source};
+use crate::cuts::open::IoMode;
 use crate::sqlite::SideFile;
 use crate::sqlite::files::{DatabaseStamp, OpenDatabase, has_side_content, may_hide_writes};
 use crate::sqlite::paused::{Recovery, Stillness};
@@ -103,11 +104,14 @@ fn look_at(order: &FileOrder, source: &Source) -> Result<(OpenDatabase, Secured)
         .filter(|it| source.file.stat().is_ok_and(|own| own.same_inode(&it.database)));
     let (stamp, database) =
         stamp.zip(OpenDatabase::open(&source.dir, &source.name)).ok_or(Obstacle::Changed)?;
+    let has_other_writer = order.has_other_writer(&source.file);
     let secured = Secured {
         stat: stamp.database,
         bytes: SecuredBytes::Expected,
         trust: if stamp.is_racy { Trust::Nothing } else { Trust::Unsynced },
-        has_other_writer: order.has_other_writer(&source.file),
+        has_other_writer,
+        // SQLite writes synchronously, whatever else its process does.
+        writer: order.writer(has_other_writer).map(|_| IoMode::Synchronous),
         database: Some(Box::new(SecuredDatabase { header: database.header, stamp })),
         remainder: None,
     };

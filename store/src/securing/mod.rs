@@ -16,6 +16,7 @@ pub(crate) use self::secured::{Obstacle, Secured, SecuredBytes, Trust};
 use self::secured::{Remainder, StagedCopy, read_whole};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::cuts::WriteAccess;
+use crate::cuts::open::{IoMode, OpenFile};
 use crate::folder::{Dir, File, Folder, Stat};
 use crate::ignored::is_ignore_file;
 use crate::lease::Lease;
@@ -47,7 +48,7 @@ pub(crate) struct FileOrder {
     pub(crate) path: RelPath,
     pub(crate) method: Method,
     /// What the service can do to it.
-    pub(crate) access: Option<WriteAccess>,
+    pub(crate) open: Option<OpenFile>,
     /// A content of the log that it probably has.
     pub(crate) expected: Option<ContentId>,
     /// The result of an earlier job.
@@ -56,7 +57,12 @@ pub(crate) struct FileOrder {
 
 impl FileOrder {
     fn has_other_writer(&self, file: &File) -> bool {
-        self.access.is_none() && file.writers() == Some(Lease::Busy)
+        self.open.is_none() && file.writers() == Some(Lease::Busy)
+    }
+
+    /// See [`Secured::writer`]. An unknown one may write in any way.
+    fn writer(&self, has_other_writer: bool) -> Option<IoMode> {
+        self.open.map(|it| it.io).or(has_other_writer.then_some(IoMode::Direct))
     }
 
     fn take_copy(&mut self) -> Option<StagedCopy> {
@@ -182,6 +188,7 @@ impl Securer {
             bytes: SecuredBytes::Expected,
             trust,
             has_other_writer,
+            writer: order.writer(has_other_writer),
             database: None,
             remainder: None,
         };
@@ -222,16 +229,21 @@ impl Securer {
     /// Syncs an open file before the pause where that helps. Afterwards a write through a mapping changes its times, and a
     /// clone has less to wait for.
     fn trust(&self, order: &FileOrder, source: &Source, stat: &Stat) -> Result<Trust, Obstacle> {
-        let (is_racy, is_mapped) =
-            (may_hide_writes(&source.dir, stat), order.access == Some(WriteAccess::Maps));
-        let is_large = order.access.is_some() && stat.size > INLINE_BYTES_MAX;
+        let (is_racy, is_mapped) = (
+            may_hide_writes(&source.dir, stat),
+            order.open.is_some_and(|it| it.access == WriteAccess::Maps),
+        );
+        let is_large = order.open.is_some() && stat.size > INLINE_BYTES_MAX;
+        // A sync does not wait for a write that is under way, whose end raises no event.
+        let is_synchronous = order.open.is_none_or(|it| it.io == IoMode::Synchronous);
         let syncs = self.round != Round::Pause
-            && (is_mapped || is_large && (self.has_reflinks || !is_racy));
+            && (is_mapped || is_large && (self.has_reflinks || is_synchronous && !is_racy));
         if syncs {
             source.file.sync_data()?;
         }
         Ok(match (is_racy, syncs && self.folder.times_mapped_writes()) {
-            (false, true) => Trust::Synced,
+            (false, true) if is_synchronous => Trust::Synced,
+            (false, true) => Trust::Unsynced,
             (false, false) if !is_mapped => Trust::Unsynced,
             _ => Trust::Nothing,
         })

@@ -8,6 +8,7 @@ use rustix::io::Errno;
 use crate::content_id::INLINE_BYTES_MAX;
 use crate::contents::PIECE_BYTES;
 use crate::contents::live_file::slice_of;
+use crate::cuts::open::IoMode;
 use crate::folder::{Dir, File, FolderError, Stat};
 use crate::name::Name;
 use crate::sqlite::files::DatabaseStamp;
@@ -94,7 +95,7 @@ pub(crate) enum SecuredBytes {
 pub(crate) enum Trust {
     /// Only reading it again.
     Nothing,
-    /// Its times, unless a program had mapped it.
+    /// Its times, unless a program had mapped it, or its writes were not [synchronous](IoMode).
     Unsynced,
     /// Its times.
     Synced,
@@ -125,6 +126,8 @@ pub(crate) struct Secured {
     pub(crate) trust: Trust,
     /// Whether a process that the supervisor has not listed could write to it.
     pub(crate) has_other_writer: bool,
+    /// How any process could write to it when it was read. If one could, the file stays [in doubt](crate::cuts::doubts).
+    pub(crate) writer: Option<IoMode>,
     /// A database is complete only with the side file that it has in the pause.
     pub(crate) database: Option<Box<SecuredDatabase>>,
     pub(super) remainder: Option<Box<Remainder>>,

@@ -44,7 +44,7 @@ impl Rig {
         let order = |earlier| FileOrder {
             path: RelPath::new("f").unwrap(),
             method,
-            access: Some(WriteAccess::Appends),
+            open: Some(WriteAccess::Appends.into()),
             expected: None,
             earlier,
         };

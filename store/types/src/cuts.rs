@@ -2,7 +2,10 @@
 //!
 //! The supervisor pauses, and the daemon decides when. This module has what they say to each other.
 
+pub mod doubts;
+pub mod limit;
 pub mod marks;
+pub mod open;
 pub mod pace;
 pub mod plan;
 
@@ -11,8 +14,12 @@ use serde::{Deserialize, Serialize};
 use crate::files::Index;
 use crate::name::RelPath;
 
-/// The longest pause, unless the admin sets another.
+/// The longest pause, unless the admin sets another or [cuts need more](limit).
 pub const PAUSE_MAX_MS_DEFAULT: u64 = 1_000;
+/// The longest pause of a service that has ended. No admin can set as much, so the daemon learns of the end by it.
+pub const PAUSE_MAX_MS_ENDED: u64 = 120_000;
+/// If cuts keep failing and the log lacks changes of this age, a takeover waits for the admin.
+pub const STALE_CUT_MS: u64 = 300_000;
 /// The daemon answers [`PauseStep::Ready`] within this time, except while it turns cuts on.
 pub const READY_HELD_MS: u64 = 1_000;
 
@@ -25,7 +32,7 @@ pub enum CutMode {
     Off,
     /// In cuts.
     On,
-    /// File by file, because cuts kept failing.
+    /// File by file, because cuts kept failing, and the service overwrites only one SQLite database.
     Failed,
 }
 
@@ -52,7 +59,7 @@ pub enum PauseStep {
         /// The longest pause.
         pause_max_ms: u64,
     },
-    /// Not all of it can be paused, so cuts are turned off until the next `Ready`.
+    /// Not all of it can be paused. Unless it has had cuts, they are turned off until the next `Ready`.
     Unable,
     /// All its processes are paused. The answer comes when the files are secured.
     Paused {
@@ -138,6 +145,6 @@ pub enum CutTrouble {
     Unreadable,
     /// An SQLite database was always in a transaction that cannot be rolled back in a copy.
     BusyDatabase,
-    /// A process outside the service writes to files in its directory. Cuts go on.
+    /// A process outside the service writes to files in its directory.
     Outsider,
 }

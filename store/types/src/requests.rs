@@ -6,7 +6,8 @@ use std::sync::Arc;
 use pickbox_raft::core::ids::{Index, NodeId};
 
 use crate::content_id::ContentId;
-use crate::cuts::{PauseAnswer, PauseMessage};
+use crate::cuts::PauseAnswer;
+use crate::cuts::open::PauseReport;
 use crate::files::{FileAnswer, FileQuery, NoVersion};
 use crate::forget::{ForgetMode, ForgetReport};
 use crate::history_rows::HistoryKey;
@@ -163,7 +164,7 @@ pub enum Query {
     /// Changes one of them.
     ChangeService(ServiceChange),
     /// The next step of a supervisor that pauses its service for cuts.
-    PauseService(PauseMessage),
+    PauseService(PauseReport),
     /// Forget the old versions of all that was ever at a path or below it.
     Forget(RelPath, ForgetMode),
     /// Keep the latest report of a hook.
@@ -349,6 +350,8 @@ pub struct Partial {
     pub has_overwrites: bool,
     /// Files that cannot be read, or that the log does not accept.
     pub unreadable: PathSample,
+    /// Whether the directory of a service is among these paths, because its cuts keep failing.
+    pub lacks_cut: bool,
 }
 
 /// The position of a conflict in the list of open conflicts.

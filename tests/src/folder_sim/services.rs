@@ -63,6 +63,7 @@ impl World {
             self.settle(1)?;
         }
         let mut site = Site::new(self);
+        site.begin_without_cuts()?;
         site.recover()?;
         for _ in 0..EPISODES {
             if site.world.log.state().level() < Level::SERVICES && site.world.random.per_mille(600)

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use pickbox_types::cuts::open::PauseReport;
 use pickbox_types::cuts::{PauseAnswer, PauseMessage};
 
 use super::{ANSWER, Client, FileError, parse, refused};
@@ -18,8 +19,20 @@ impl Client {
         message: &PauseMessage,
         patience: Duration,
     ) -> Result<PauseAnswer, FileError> {
+        self.report_pause(&message.clone().into(), patience)
+    }
+
+    /// The same for a message that also says how the open files are written.
+    ///
+    /// # Errors
+    /// As [`Client::pause_service`].
+    pub fn report_pause(
+        &mut self,
+        report: &PauseReport,
+        patience: Duration,
+    ) -> Result<PauseAnswer, FileError> {
         let mut wire = self.wire.take().map_or_else(|| self.open_wire(), Ok)?;
-        let request = pause_line(message) + "\n";
+        let request = pause_line(report) + "\n";
         let sent = wire.set_patience(patience).and_then(|()| wire.send(request.as_bytes()));
         let line = sent.and_then(|()| wire.line()).map_err(FileError::Unknown)?;
         let answer = parse(line.strip_prefix("OK ").ok_or_else(|| refused(&line))?)?;

@@ -1,11 +1,15 @@
 //! The problems of a service's cuts.
 
-use pickbox_types::cuts::{CutMode, CutTrouble};
+use pickbox_types::cuts::{CutMode, CutTrouble, STALE_CUT_MS};
 use pickbox_types::kept_cuts::PinnedCut;
+use pickbox_types::services::ServiceRecord;
 use pickbox_types::writers::WriterStatus;
 
 use super::{Problem, ProblemKind};
 use crate::report::service_words::mass_change_words;
+
+/// A process outside the service can keep its cuts from succeeding. From this lag on, its problem says how old they are.
+const LATE_MS: u64 = 10_000;
 
 /// All of them, still without their directory.
 pub(in crate::report) fn of_cuts(status: &WriterStatus) -> impl Iterator<Item = Problem> {
@@ -15,9 +19,15 @@ pub(in crate::report) fn of_cuts(status: &WriterStatus) -> impl Iterator<Item = 
 fn of_writer(status: &WriterStatus) -> Option<Problem> {
     let WriterStatus { directory, writer, cuts, .. } = status;
     let (kind, text) = match (status.cut_mode()?, cuts.as_ref().and_then(|it| it.trouble)) {
-        // A new try has the trouble of the former ones, until a cut has succeeded.
-        (CutMode::Failed, trouble)
-        | (
+        (CutMode::Failed, trouble) => {
+            let text = format!(
+                "the service in {directory} is replicated file by file for as long as it overwrites only its SQLite \
+                 database. Its cuts kept failing{}",
+                cause_and_remedy(trouble)
+            );
+            (ProblemKind::CutsFailed, text)
+        }
+        (
             CutMode::On,
             trouble @ Some(
                 CutTrouble::TooSlow
@@ -27,8 +37,8 @@ fn of_writer(status: &WriterStatus) -> Option<Problem> {
             ),
         ) => {
             let text = format!(
-                "the service in {directory} is replicated file by file, so it may lose data or fail to start after a \
-                 takeover. Its cuts kept failing{}",
+                "the service in {directory} is not being replicated: {}. Its cuts keep failing{}",
+                age_words(status),
                 cause_and_remedy(trouble)
             );
             (ProblemKind::CutsFailed, text)
@@ -46,12 +56,27 @@ fn of_writer(status: &WriterStatus) -> Option<Problem> {
                  takeover can find those files damaged: run it as a part of the service, or add them to \
                  .pickboxignore"
             );
-            (ProblemKind::CutOutsider, text)
+            let is_late = status.unsent_ms.is_some_and(|ms| ms >= LATE_MS);
+            (
+                ProblemKind::CutOutsider,
+                if is_late { format!("{text}; {}", age_words(status)) } else { text },
+            )
         }
         _ => return None,
     };
     let files = cuts.as_ref().map(|it| it.files.join(", ")).filter(|it| !it.is_empty());
     Some(Problem::new(kind, writer, text).with_detail(files))
+}
+
+/// What a takeover would find.
+fn age_words(status: &WriterStatus) -> String {
+    let seconds = status.unsent_ms.unwrap_or(0) / 1_000;
+    let takeover = if status.service.as_ref().and_then(ServiceRecord::stale_turn).is_some() {
+        "so no standby takes over by itself".to_owned()
+    } else {
+        format!("and a takeover starts on it until it is {} s old", STALE_CUT_MS / 1_000)
+    };
+    format!("its last cut is {seconds} s old, {takeover}")
 }
 
 fn cause_and_remedy(trouble: Option<CutTrouble>) -> &'static str {

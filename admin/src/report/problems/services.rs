@@ -1,5 +1,6 @@
 //! The problems of a service that follow from its lock, its standbys and its record.
 
+use pickbox_types::cuts::STALE_CUT_MS;
 use pickbox_types::services::{HostTrouble, ServiceOrder, ServiceRecord, ServiceState, TurnEnd};
 use pickbox_types::terminal::shell_word;
 use pickbox_types::writers::WriterStatus;
@@ -95,6 +96,10 @@ fn failing_text(status: &WriterStatus) -> Option<String> {
     ))
 }
 
+fn is_stale(status: &WriterStatus) -> bool {
+    status.service.as_ref().and_then(ServiceRecord::stale_turn).is_some()
+}
+
 fn down_text(status: &WriterStatus) -> Option<String> {
     let WriterStatus { directory, writer, .. } = status;
     let is_unsent = status.service.as_ref().and_then(ServiceRecord::unsent).is_some();
@@ -106,6 +111,12 @@ fn down_text(status: &WriterStatus) -> Option<String> {
             "a restore has not finished. If it was interrupted, run it again on {writer}, or take it back with \
              `pickbox restore {} --at @{whole_at} --exact` on {writer}",
             shell_word(format!("./{directory}"))
+        ),
+        _ if is_stale(status) => format!(
+            "its last cut lacks over {} minutes of changes, so no standby takes over by itself. Start {writer}, or run \
+             `pickbox service start {}` to go on without those changes",
+            STALE_CUT_MS / 60_000,
+            shell_word(status.label())
         ),
         _ if is_unsent && !status.standbys.is_empty() => {
             format!("its standbys wait up to 90 s for the last changes of {writer}; start that host, or solve its problems")
@@ -128,7 +139,7 @@ fn alone_text(status: &WriterStatus) -> Option<String> {
 fn of_host(status: &WriterStatus, node: &str, trouble: HostTrouble) -> Option<Problem> {
     let (directory, name) = (&status.directory, shell_word(status.label()));
     let advice = match trouble {
-        _ if status.is_running && status.writer == node => return None,
+        _ if status.writer == node && (status.is_running || is_stale(status)) => return None,
         HostTrouble::Replaced => return None,
         // That problem says it for all hosts.
         HostTrouble::FailedToStart if status.state == Some(ServiceState::Failing) => return None,

@@ -1,7 +1,8 @@
 //! Decides when a standby may ask for a service that no host runs.
 //!
 //! The last writer goes first while it has unsent changes, then the host that the admin has chosen, and then the older
-//! tickets. Each of them only has a head start, so none can keep the service down for ever.
+//! tickets. Each of them only has a head start, so none can keep the service down for ever. The exception is a
+//! writer whose last cut is stale: only the admin can give up that many changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -48,6 +49,8 @@ pub(super) struct Tickets {
 pub(super) enum Verdict {
     /// It waits for the changes of this node.
     AwaitWriter(String),
+    /// The same without a limit, unless the admin starts the service.
+    AwaitAdmin(String),
     /// Other hosts have a head start.
     Defer,
     Take,
@@ -106,6 +109,10 @@ impl Vacancy {
             if is_own && !sight.record.is_failing() {
                 let delay = if sight.keeps_losing() { PREFERENCE } else { Duration::ZERO };
                 return if sight.now < self.since + delay { Verdict::Defer } else { Verdict::Take };
+            }
+            if !is_own && sight.record.stale_turn().is_some() {
+                self.free_since = None;
+                return Verdict::AwaitAdmin(turn.node.clone());
             }
             if self.may_yet_send(turn, sight) {
                 if sight.now < self.since + WRITER_PATIENCE {
@@ -197,7 +204,9 @@ impl Sight<'_> {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_store::cuts::CutMode;
     use pickbox_store::name::RelPath;
+    use pickbox_store::services::HostTrouble;
     use proptest::prelude::*;
     use proptest::sample::subsequence;
 
@@ -226,6 +235,31 @@ mod tests {
                 == Verdict::Take
         });
         (second.unwrap(), vacancy.has_given_up())
+    }
+
+    #[test]
+    fn only_its_writer_or_the_admin_starts_a_service_whose_cut_is_stale() {
+        let (ttl, end) = (Duration::from_secs(10), Some(TurnEnd::Lost));
+        let verdict = |me: &str, trouble| {
+            let (node, path) = (me.to_owned(), RelPath::root());
+            let assignment = &Assignment { node, path, ttl, name: None, stop_timeout: ttl };
+            let record = &ServiceRecord {
+                turns: vec![Turn { node: "a".into(), end, cuts: CutMode::On, ..Turn::default() }],
+                hosts: [("a".to_owned(), trouble)].into(),
+                ..ServiceRecord::default()
+            };
+            let (now, tickets) = (10 * WRITER_PATIENCE, &Tickets::default());
+            Vacancy::new(record, Time::ZERO).judge(&Sight {
+                assignment,
+                now,
+                record,
+                members: &[],
+                tickets,
+            })
+        };
+        let stale = Some(HostTrouble::LeftBehind);
+        assert_eq!(verdict("b", stale), Verdict::AwaitAdmin("a".into()));
+        assert_eq!([verdict("a", stale), verdict("b", None)], [Verdict::Take, Verdict::Take]);
     }
 
     proptest! {

@@ -220,6 +220,8 @@ impl Standby {
         let Assignment { node, name, .. } = context.assignment;
         let Some(record) = &context.readings.record else { return };
         let trouble = match (record.trouble_on(node), self.behind_since) {
+            // The daemon ends this, with its next cut.
+            _ if record.stale_turn().is_some_and(|turn| turn.node == *node) => return,
             (Some(HostTrouble::LeftBehind), Some(_)) => return,
             (_, Some(since)) if context.readings.now < since + NOT_READY => return,
             _ if self.lack.is_some() => self.lack,
@@ -282,6 +284,15 @@ impl Standby {
         match self.vacancy.insert(vacancy).judge(&sight) {
             Verdict::Take => self.enter(State::TakingLock, Action::TakeLock(assignment.ttl)),
             Verdict::Defer => self.rest(LOOK_EVERY),
+            Verdict::AwaitAdmin(node) => {
+                let message = format!(
+                    "waiting for {node}, because the last cut of {} is too old for a takeover. `pickbox status` shows \
+                     how to go on without its changes.",
+                    assignment.path
+                );
+                self.tell(message, context);
+                self.rest(CHECK_EVERY / 4)
+            }
             Verdict::AwaitWriter(node) => {
                 let (seconds, path) = (WRITER_PATIENCE.as_secs(), &assignment.path);
                 self.tell(

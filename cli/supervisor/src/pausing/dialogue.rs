@@ -7,10 +7,14 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 use pickbox_admin::Code;
 use pickbox_admin::files::client::{Client, FileError};
 use pickbox_admin::services::PAUSE_ANSWER_MAX;
+use pickbox_client::services::fetch_service;
 use pickbox_host::text::output::say;
 use pickbox_raft::clock;
-use pickbox_store::cuts::{PauseAnswer, PauseMessage, PauseStep};
+use pickbox_store::cuts::limit::PauseLimit;
+use pickbox_store::cuts::open::{OpenFiles, PauseReport};
+use pickbox_store::cuts::{OpenInode, PauseAnswer, PauseStep};
 use pickbox_store::files::Index;
+use pickbox_store::requests::Freshness;
 
 use super::SharedRun;
 use super::data_place::DataPlace;
@@ -18,7 +22,7 @@ use super::obstacle::Obstacle;
 use super::reach::{PauseResult, Reach, Readiness};
 use crate::background::Directory;
 
-/// An obstacle only delays cuts for this long, as while a unit restarts or a setuid program runs. Then they end.
+/// An obstacle only delays cuts for this long, as while a unit restarts or a setuid program runs. Then it is reported.
 const OBSTACLE_GRACE: Duration = Duration::from_secs(4);
 /// Before that grace begins, the first container may take this long to start, unless a cut is waiting.
 const CONTAINER_START: Duration = Duration::from_secs(30);
@@ -46,8 +50,18 @@ impl TurnLink {
         self.ended.recv_timeout(rest) == Err(RecvTimeoutError::Timeout)
     }
 
-    fn message(&self, step: PauseStep) -> PauseMessage {
-        PauseMessage { directory: self.directory.path.clone(), token: self.token, step }
+    fn report(
+        &self,
+        open: &OpenFiles,
+        step: impl FnOnce(Vec<OpenInode>) -> PauseStep,
+    ) -> PauseReport {
+        PauseReport::new((self.directory.path.clone(), self.token), open, step)
+    }
+
+    /// Whether the changes of the turn reach the log only in cuts.
+    fn has_cuts(&self) -> bool {
+        let record = fetch_service(&self.directory.target, &self.directory.path, Freshness::Local);
+        record.ok().flatten().is_some_and(|it| it.cut_turn().is_some())
     }
 }
 
@@ -68,22 +82,22 @@ pub(super) struct Dialogue {
     /// `None` if this process does not see the folder.
     reach: Option<Reach>,
     ability: Ability,
-    pause_max: Duration,
+    limit: PauseLimit,
     /// Until when the lack of a container is no obstacle.
     starting_until: Instant,
 }
 
 impl Dialogue {
-    pub(super) fn new(mut turn: TurnLink, folder: Option<&Path>, pause_max: Duration) -> Self {
+    pub(super) fn new(mut turn: TurnLink, folder: Option<&Path>, limit: PauseLimit) -> Self {
         let place = folder.and_then(|it| DataPlace::find(it, &turn.directory.path));
         if place.is_none() {
             turn.unanswered = None;
         }
         Self {
             client: Client::new(vec![turn.directory.target.clone()]),
-            reach: place.map(|place| Reach::new(turn.run.clone(), place, pause_max)),
+            reach: place.map(|place| Reach::new(turn.run.clone(), place, limit)),
             ability: Ability::Able,
-            pause_max,
+            limit,
             starting_until: clock::now() + CONTAINER_START,
             turn,
         }
@@ -99,13 +113,16 @@ impl Dialogue {
                 match self.reach.as_mut().ok_or(Obstacle::NoFolder).and_then(Reach::readiness) {
                     // Cuts are not turned on just for the last flush.
                     Ok(_)
-                        if self.ability == Ability::Unable && self.turn.run.lock().has_ended() =>
+                        if self.ability == Ability::Unable
+                            && self.turn.run.lock().has_ended()
+                            && !self.turn.has_cuts() =>
                     {
                         Ok(PauseAnswer::Run)
                     }
-                    Ok(readiness) => self.offer_pause(readiness),
+                    Ok(readiness) => self.offer_pause(&readiness),
                     Err(Obstacle::NoContainer) if clock::now() < self.starting_until => {
-                        self.offer_pause(Readiness { open: Vec::new(), pause_max: self.pause_max })
+                        let pause_max = Duration::from_millis(self.limit.ms());
+                        self.offer_pause(&Readiness { open: OpenFiles::new(), pause_max })
                     }
                     Err(obstacle) => self.report(obstacle),
                 };
@@ -117,18 +134,20 @@ impl Dialogue {
         }
     }
 
-    fn offer_pause(&mut self, readiness: Readiness) -> Result<PauseAnswer, FileError> {
+    fn offer_pause(&mut self, readiness: &Readiness) -> Result<PauseAnswer, FileError> {
         if std::mem::replace(&mut self.ability, Ability::Able) == Ability::Unable {
-            say(format_args!("pickbox: the service can be paused now, so cuts are turned on."));
+            say(format_args!("pickbox: the service can be paused now, so it gets cuts."));
         }
         let pause_max_ms = readiness.pause_max.as_millis().try_into().unwrap_or(u64::MAX);
-        let answer = self.send(PauseStep::Ready { open: readiness.open, pause_max_ms })?;
+        let answer = self.send(
+            &self.turn.report(&readiness.open, |open| PauseStep::Ready { open, pause_max_ms }),
+        )?;
         let PauseAnswer::Pause(number) = answer else { return Ok(answer) };
         let PauseResult { length, is_whole } = match &mut self.reach {
             Some(reach) if self.turn.outlasts(Duration::ZERO) => {
                 reach.pause(|Readiness { open, pause_max }| {
-                    let paused = self.turn.message(PauseStep::Paused { number, open });
-                    matches!(self.client.pause_service(&paused, pause_max), Ok(PauseAnswer::Run))
+                    let paused = self.turn.report(&open, |open| PauseStep::Paused { number, open });
+                    matches!(self.client.report_pause(&paused, pause_max), Ok(PauseAnswer::Run))
                 })
             }
             _ => PauseResult::default(),
@@ -137,7 +156,7 @@ impl Dialogue {
             self.starting_until = clock::now();
         }
         let pause_us = length.as_micros().try_into().unwrap_or(u64::MAX);
-        self.send(PauseStep::Resumed { number, pause_us, is_whole })
+        self.send_step(PauseStep::Resumed { number, pause_us, is_whole })
     }
 
     fn report(&mut self, obstacle: Obstacle) -> Result<PauseAnswer, FileError> {
@@ -148,18 +167,23 @@ impl Dialogue {
         {
             return Ok(PauseAnswer::Run);
         }
-        let answer = self.send(PauseStep::Unable)?;
+        let answer = self.send_step(PauseStep::Unable)?;
         if answer != PauseAnswer::NoTurn && self.ability != Ability::Unable {
             self.ability = Ability::Unable;
             say(format_args!(
-                "pickbox: cuts are off, so files are sent one by one. The service cannot be paused, because {obstacle}."
+                "pickbox: the service cannot be paused, because {obstacle}. If it has had cuts, its standbys stay at the \
+                 last one. Otherwise cuts are off, so files are sent one by one."
             ));
         }
         Ok(answer)
     }
 
-    fn send(&mut self, step: PauseStep) -> Result<PauseAnswer, FileError> {
-        let answer = match self.client.pause_service(&self.turn.message(step), PAUSE_ANSWER_MAX) {
+    fn send_step(&mut self, step: PauseStep) -> Result<PauseAnswer, FileError> {
+        self.send(&self.turn.report(&OpenFiles::new(), |_| step))
+    }
+
+    fn send(&mut self, report: &PauseReport) -> Result<PauseAnswer, FileError> {
+        let answer = match self.client.report_pause(report, PAUSE_ANSWER_MAX) {
             // The daemon is older than this program.
             Err(error) if matches!(error.code(), Some(Code::UnknownCommand | Code::BadRequest)) => {
                 PauseAnswer::NoTurn

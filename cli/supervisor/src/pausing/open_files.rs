@@ -5,7 +5,8 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 
 use pickbox_admin::services::OPEN_INODES_MAX;
-use pickbox_store::cuts::{OpenInode, WriteAccess};
+use pickbox_store::cuts::WriteAccess;
+use pickbox_store::cuts::open::{IoMode, OpenFile, OpenFiles, add_open};
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, StatxFlags, openat, statx};
 use rustix::io::Errno;
 use rustix::process::RawPid;
@@ -20,9 +21,6 @@ const INFO_BYTES: usize = 128;
 /// From this size on, a file that is written at its end counts as appended to, like an upload. The daemon checks that.
 const UPLOAD_BYTES_MIN: u64 = 8 << 20;
 
-/// The widest access to each inode.
-type Accesses = BTreeMap<u64, WriteAccess>;
-
 /// The files of a running service. A process is read again only if it has run, so an idle service costs little.
 #[derive(Debug, Default)]
 pub(super) struct OpenFileCache(BTreeMap<RawPid, CachedFiles>);
@@ -30,7 +28,7 @@ pub(super) struct OpenFileCache(BTreeMap<RawPid, CachedFiles>);
 #[derive(Debug)]
 struct CachedFiles {
     activity: Option<String>,
-    files: Accesses,
+    files: OpenFiles,
 }
 
 impl OpenFileCache {
@@ -39,36 +37,32 @@ impl OpenFileCache {
         &mut self,
         processes: &[ServiceProcess],
         place: &DataPlace,
-    ) -> Result<Vec<OpenInode>, Obstacle> {
-        let (mut former, mut widest) = (std::mem::take(&mut self.0), Accesses::new());
+    ) -> Result<OpenFiles, Obstacle> {
+        let (mut former, mut widest) = (std::mem::take(&mut self.0), OpenFiles::new());
         for process in processes {
             let activity = process.stat.activity();
             let files = match former.remove(&process.stat.pid) {
                 Some(cached) if activity.is_some() && cached.activity == activity => cached.files,
                 _ => read(std::slice::from_ref(process), place)?,
             };
-            for (ino, access) in &files {
-                let known = widest.entry(*ino).or_insert(*access);
-                *known = (*known).max(*access);
+            for (ino, file) in &files {
+                add_open(&mut widest, *ino, *file);
             }
             self.0.insert(process.stat.pid, CachedFiles { activity, files });
         }
-        to_list(widest)
+        bounded(widest)
     }
 }
 
 /// The files of these processes on the file system of the directory.
-pub(super) fn list(
-    processes: &[ServiceProcess],
-    place: &DataPlace,
-) -> Result<Vec<OpenInode>, Obstacle> {
-    to_list(read(processes, place)?)
+pub(super) fn list(processes: &[ServiceProcess], place: &DataPlace) -> Result<OpenFiles, Obstacle> {
+    bounded(read(processes, place)?)
 }
 
-fn read(processes: &[ServiceProcess], place: &DataPlace) -> Result<Accesses, Obstacle> {
-    let mut files = OpenFiles { place, widest: BTreeMap::new() };
+fn read(processes: &[ServiceProcess], place: &DataPlace) -> Result<OpenFiles, Obstacle> {
+    let mut files = Search { place, widest: OpenFiles::new() };
     for thread in processes.iter().filter_map(|it| it.stat.living_thread()) {
-        match files.add_mappings(thread).and_then(|()| files.add_descriptors(thread)) {
+        match files.add_mappings(thread).and_then(|io| files.add_descriptors(thread, io)) {
             Ok(()) => {}
             Err(_) if is_ending(thread) => {}
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
@@ -80,11 +74,11 @@ fn read(processes: &[ServiceProcess], place: &DataPlace) -> Result<Accesses, Obs
     Ok(files.widest)
 }
 
-fn to_list(files: Accesses) -> Result<Vec<OpenInode>, Obstacle> {
+fn bounded(files: OpenFiles) -> Result<OpenFiles, Obstacle> {
     if files.len() > OPEN_INODES_MAX {
         return Err(Obstacle::TooManyFiles);
     }
-    Ok(files.into_iter().map(|(ino, access)| OpenInode { ino, access }).collect())
+    Ok(files)
 }
 
 /// Whether a process is gone, or has given up its memory. Its entries in `/proc` then belong to root.
@@ -95,23 +89,24 @@ fn is_ending(pid: RawPid) -> bool {
     }
 }
 
-struct OpenFiles<'a> {
+struct Search<'a> {
     place: &'a DataPlace,
-    widest: Accesses,
+    widest: OpenFiles,
 }
 
-impl OpenFiles<'_> {
-    fn add_mappings(&mut self, pid: RawPid) -> io::Result<()> {
+impl Search<'_> {
+    /// Returns how the process can write through its descriptors.
+    fn add_mappings(&mut self, pid: RawPid) -> io::Result<IoMode> {
         let table = read_kernel_file(format!("/proc/{pid}/maps"))?;
         for mapping in table.lines().filter_map(SharedMapping::parse) {
             if self.place.may_have_mapping(mapping.major, mapping.minor) {
-                self.widest.insert(mapping.ino, WriteAccess::Maps);
+                add_open(&mut self.widest, mapping.ino, WriteAccess::Maps.into());
             }
         }
-        Ok(())
+        Ok(if table.lines().any(is_io_ring) { IoMode::Asynchronous } else { IoMode::Synchronous })
     }
 
-    fn add_descriptors(&mut self, pid: RawPid) -> io::Result<()> {
+    fn add_descriptors(&mut self, pid: RawPid, io: IoMode) -> io::Result<()> {
         let (links, infos) =
             (File::open(format!("/proc/{pid}/fd"))?, File::open(format!("/proc/{pid}/fdinfo"))?);
         for entry in Dir::read_from(&links)? {
@@ -127,37 +122,45 @@ impl OpenFiles<'_> {
                 _ => continue,
             };
             let is_regular = FileType::from_raw_mode(file.stx_mode.into()) == FileType::RegularFile;
-            if !is_regular || self.widest.get(&file.stx_ino) >= Some(&WriteAccess::Writes) {
+            if !is_regular {
                 continue;
             }
             let mut info = [0; INFO_BYTES];
             let opened = openat(&infos, entry.file_name(), OFlags::CLOEXEC, Mode::empty());
             match opened.map_err(io::Error::from).and_then(|it| File::from(it).read(&mut info)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                _ => self.widest.extend(
-                    access_of(&String::from_utf8_lossy(&info), file.stx_size)
-                        .map(|it| (file.stx_ino, it)),
-                ),
+                _ => {}
+            }
+            if let Some(open) = access_of(&String::from_utf8_lossy(&info), file.stx_size, io) {
+                add_open(&mut self.widest, file.stx_ino, open);
             }
         }
         Ok(())
     }
 }
 
-/// How a descriptor can write to a file of this size, by its entry in `fdinfo`.
-fn access_of(info: &str, size: u64) -> Option<WriteAccess> {
+/// Whether a line of `maps` is the ring of `io_setup(2)` or `io_uring_setup(2)`.
+fn is_io_ring(line: &str) -> bool {
+    line.ends_with(" /[aio] (deleted)") || line.ends_with(" anon_inode:[io_uring]")
+}
+
+/// How a descriptor can write to a file of this size, by its entry in `fdinfo` and the mode of its process.
+fn access_of(info: &str, size: u64, io: IoMode) -> Option<OpenFile> {
     let field = |name| info.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
     let flags = OFlags::from_bits_retain(u32::from_str_radix(field("flags:")?, 8).ok()?);
     // The position was read after the size. PostgreSQL seeks to the end for the size, but opens for reading too.
     let is_upload = size >= UPLOAD_BYTES_MIN
         && flags.contains(OFlags::WRONLY)
         && field("pos:")?.parse().is_ok_and(|it: u64| it >= size);
-    let access = if is_upload || flags.contains(OFlags::APPEND) {
-        WriteAccess::Appends
+    let file = if flags.contains(OFlags::DIRECT) {
+        OpenFile { access: WriteAccess::Writes, io: IoMode::Direct }
+    } else if is_upload || flags.contains(OFlags::APPEND) {
+        // The size grows only with the bytes, so it shows even an asynchronous write.
+        WriteAccess::Appends.into()
     } else {
-        WriteAccess::Writes
+        OpenFile { access: WriteAccess::Writes, io }
     };
-    flags.intersects(OFlags::WRONLY | OFlags::RDWR).then_some(access)
+    flags.intersects(OFlags::WRONLY | OFlags::RDWR).then_some(file)
 }
 
 /// A mapping whose changes reach its file.
@@ -206,9 +209,7 @@ mod tests {
         let place = DataPlace::find(folder.path(), &RelPath::new("app").unwrap()).unwrap();
         let open =
             list(&[ServiceProcess { stat, is_contained: false, freezer: None }], &place).unwrap();
-        let found = files.map(|file| {
-            open.iter().find(|it| it.ino == file.metadata().unwrap().ino()).map(|it| it.access)
-        });
+        let found = files.map(|file| open.get(&file.metadata().unwrap().ino()).map(|it| it.access));
         let writes = Some(WriteAccess::Writes);
         assert_eq!(found, [Some(WriteAccess::Appends), writes, writes, None, None]);
     }
@@ -216,10 +217,27 @@ mod tests {
     #[test]
     fn an_upload_appends_and_a_table_does_not() {
         let access = |position, flags| {
-            access_of(&format!("pos:\t{position}\nflags:\t{flags}\n"), 9_000_000).unwrap()
+            access_of(
+                &format!("pos:\t{position}\nflags:\t{flags}\n"),
+                9_000_000,
+                IoMode::Synchronous,
+            )
+            .unwrap()
+            .access
         };
         assert_eq!(access(9_000_000, "0100001"), WriteAccess::Appends);
         assert_eq!([access(0, "0100001"), access(9_000_000, "0100002")], [WriteAccess::Writes; 2]);
+    }
+
+    #[test]
+    fn a_descriptor_has_the_mode_of_its_process_unless_it_is_direct() {
+        let mode = |flags: OFlags| {
+            let info = format!("pos:\t0\nflags:\t0{:o}\n", flags.bits());
+            access_of(&info, 1, IoMode::Asynchronous).map(|it| it.io)
+        };
+        assert_eq!(mode(OFlags::RDWR), Some(IoMode::Asynchronous));
+        assert_eq!(mode(OFlags::WRONLY | OFlags::APPEND | OFlags::DIRECT), Some(IoMode::Direct));
+        assert_eq!(mode(OFlags::DIRECT), None);
     }
 
     proptest! {

@@ -7,7 +7,8 @@ use std::time::Duration;
 use pickbox_admin::services::PAUSE_ANSWER_MAX;
 use pickbox_host::text::output::say;
 use pickbox_raft::clock;
-use pickbox_store::cuts::OpenInode;
+use pickbox_store::cuts::limit::PauseLimit;
+use pickbox_store::cuts::open::OpenFiles;
 
 use super::census::{Census, ServiceProcess};
 use super::data_place::DataPlace;
@@ -20,7 +21,7 @@ use super::{Run, SharedRun};
 /// A service that can be paused.
 #[derive(Debug)]
 pub(super) struct Readiness {
-    pub(super) open: Vec<OpenInode>,
+    pub(super) open: OpenFiles,
     /// How long the daemon may take to secure its files.
     pub(super) pause_max: Duration,
 }
@@ -36,7 +37,7 @@ pub(super) struct PauseResult {
 #[derive(Debug)]
 pub(super) struct Reach {
     run: SharedRun,
-    pause_max: Duration,
+    limit: PauseLimit,
     census: Census,
     open_files: OpenFileCache,
     resumer: Option<Resumer>,
@@ -48,10 +49,10 @@ pub(super) struct Reach {
 }
 
 impl Reach {
-    pub(super) fn new(run: SharedRun, place: DataPlace, pause_max: Duration) -> Self {
+    pub(super) fn new(run: SharedRun, place: DataPlace, limit: PauseLimit) -> Self {
         Self {
             run,
-            pause_max,
+            limit,
             census: Census::new(place),
             open_files: OpenFileCache::default(),
             resumer: None,
@@ -59,6 +60,11 @@ impl Reach {
             thaw_script: String::new(),
             is_announced: false,
         }
+    }
+
+    /// How long the next pause of the running service may last.
+    pub(super) fn pause_max(&self) -> Duration {
+        Duration::from_millis(self.limit.ms())
     }
 
     /// Examines the service while it runs.
@@ -69,7 +75,7 @@ impl Reach {
         let has_ended = run.has_ended() && processes.is_empty();
         Ok(Readiness {
             open: self.open_files.list(&processes, &self.census.place)?,
-            pause_max: if has_ended { PAUSE_ANSWER_MAX } else { self.pause_max },
+            pause_max: if has_ended { PAUSE_ANSWER_MAX } else { self.pause_max() },
         })
     }
 
@@ -82,10 +88,17 @@ impl Reach {
         let is_whole = self.hold(&run, processes, secure) == Ok(true);
         let length = if is_empty { Duration::ZERO } else { clock::now().duration_since(start) };
         let was_complete = self.census.was_complete(&run.extent.unwrap_or_default());
-        PauseResult {
-            length,
-            is_whole: is_whole && was_complete && self.run.lock().starts == run.starts,
+        let is_whole = is_whole && was_complete && self.run.lock().starts == run.starts;
+        let before = self.pause_max();
+        self.limit.paused(length.as_millis().try_into().unwrap_or(u64::MAX), is_whole);
+        if self.pause_max() > before {
+            say(format_args!(
+                "pickbox: the cuts of the service need longer pauses, so these may now last up to {} s. To set a \
+                 fixed limit, pass --max-pause.",
+                self.pause_max().as_secs()
+            ));
         }
+        PauseResult { length, is_whole }
     }
 
     fn hold(
@@ -94,10 +107,10 @@ impl Reach {
         processes: Vec<ServiceProcess>,
         secure: impl FnOnce(Readiness) -> bool,
     ) -> Result<bool, Obstacle> {
+        let until =
+            clock::now() + if processes.is_empty() { PAUSE_ANSWER_MAX } else { self.pause_max() };
         let Some(resumer) = &mut self.resumer else { return Ok(false) };
         let extent = run.extent.clone().unwrap_or_default();
-        let until =
-            clock::now() + if processes.is_empty() { PAUSE_ANSWER_MAX } else { self.pause_max };
         let mut pause =
             Pause::new(&mut resumer.notices, run.deadline.map_or(until, |it| it.min(until)))?;
         let processes = pause.spread(processes, || self.census.update(&extent))?;

@@ -70,16 +70,31 @@ impl Open {
     /// As [`Self::write_at`]; `FAULT` beyond the end of the file.
     pub fn store_again(&self, bytes: &[u8], offset: u64) -> Result<()> {
         self.stat()?;
+        let is_dirty = self.fs.volume().data.get(&self.at.id).is_some_and(|it| it.edited.is_some());
+        self.land(bytes, offset)?;
+        if is_dirty { Ok(()) } else { self.store(bytes, offset) }
+    }
+
+    /// Submits a direct write, as `io_submit(2)` does. The times change, without an event and without any byte.
+    ///
+    /// # Errors
+    /// As [`Self::write_at`].
+    pub fn submit(&self) -> Result<()> {
+        self.store(&[], 0)
+    }
+
+    /// A submitted write lands, which changes no time and raises no event.
+    ///
+    /// # Errors
+    /// As [`Self::write_at`]; `FAULT` beyond the end of the file.
+    pub fn land(&self, bytes: &[u8], offset: u64) -> Result<()> {
+        self.stat()?;
         let from = usize::try_from(offset).map_err(|_| Errno::FAULT)?;
         let mut volume = self.fs.volume();
         let data = volume.data.get_mut(&self.at.id).ok_or(Errno::IO)?;
         let page = data.now.get_mut(from..from.saturating_add(bytes.len())).ok_or(Errno::FAULT)?;
-        if data.edited.is_some() {
-            page.copy_from_slice(bytes);
-            return Ok(());
-        }
-        drop(volume);
-        self.store(bytes, offset)
+        page.copy_from_slice(bytes);
+        Ok(())
     }
 
     /// Sets its size.

@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 
 use pickbox_raft::core::ids::Serial;
 
+use crate::cuts::CutTrouble;
 use crate::engine::clients::explain::PendingItem;
 use crate::engine::clients::flush_waits::{
     Departed, FLUSHES_MAX, NO_LEADER_MS, PendingFlush, WatcherQuestion, by_path, reply_all,
@@ -135,6 +136,9 @@ impl Engine {
         self.follow_departed(flushed.id, question.zone, serial)?;
         if question.waiting.is_empty() {
             return Ok(());
+        }
+        for waiting in &question.waiting {
+            self.read_doubts_below(&self.scope_of(&waiting.below)?)?;
         }
         let pending: Vec<_> = self.outgoing_items().collect();
         // They are looked up once, however many paths are flushed.
@@ -284,7 +288,8 @@ impl Engine {
                 self.clients.barriers.flushes.ask_again(landing.waiting);
                 continue;
             }
-            let answer = self.flush_answer(&landing.below, std::mem::take(&mut landing.open))?;
+            let open = std::mem::take(&mut landing.open);
+            let answer = self.flush_answer(&landing.below, open, landing.cut)?;
             landing.answer(&answer);
         }
         self.ask_for_flushes();
@@ -296,13 +301,26 @@ impl Engine {
         self.explain_row(id).map_or(FlushRule::Passes, |why| why.flush)
     }
 
-    fn flush_answer(&mut self, below: &RelPath, mut open: PathSample) -> Result<Answer, Fatal> {
+    /// The answer to a flush that has nothing left to wait for. `cut` is its number for the cuts.
+    fn flush_answer(
+        &mut self,
+        below: &RelPath,
+        mut open: PathSample,
+        cut: u64,
+    ) -> Result<Answer, Fatal> {
         if let Some(text) = self.unreplicated_service(below)? {
             return Ok(Answer::Blocked(text));
         }
         let mut unreadable = PathSample::default();
         for path in self.unreadable_at(below) {
             unreadable.add(path.clone(), NAMED_MAX);
+        }
+        let mut lacks_cut = false;
+        for (directory, why) in self.cuts.refusals(below, cut) {
+            // A move goes on in spite of open files, since the stop of the service helps with those.
+            let sample = if why == CutTrouble::Unreadable { &mut unreadable } else { &mut open };
+            sample.add(directory.clone(), NAMED_MAX);
+            lacks_cut = true;
         }
         open.paths.truncate(NAMED_MAX);
         let (index, held) = (self.index.position().index, self.held_by_name(below)?);
@@ -311,7 +329,14 @@ impl Engine {
             return Ok(fence.cloned().map_or(Answer::Flushed(index), Answer::Fenced));
         }
         let has_overwrites = held.count > 0 && self.deletions.held.holds_overwrites(&self.pending);
-        Ok(Answer::Partial(Box::new(Partial { index, open, held, has_overwrites, unreadable })))
+        Ok(Answer::Partial(Box::new(Partial {
+            index,
+            open,
+            held,
+            has_overwrites,
+            unreadable,
+            lacks_cut,
+        })))
     }
 
     /// The paths that concern `below` and should be replicated, but are not.

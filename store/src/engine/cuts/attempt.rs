@@ -6,6 +6,7 @@ use super::sealing::Sealing;
 use super::service::{Attempt, Interruption, Phase, ServiceCuts, Trouble};
 use crate::contents::staging::LEFT_BYTES;
 use crate::cuts::marks::{CutMark, Suspicion};
+use crate::cuts::open::OpenFiles;
 use crate::cuts::{CutTrouble, PauseAnswer};
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
@@ -88,11 +89,15 @@ impl Engine {
             Phase::Prepared if attempt.is_at_rest => {
                 // The end of a stillness can raise an event, which would count as a change.
                 attempt.stillness.clear();
+                attempt.may_cover = self.cuts.count;
                 self.begin_pause(service);
+            }
+            Phase::Prepared if service.supervisor.can_pause == Some(false) => {
+                return Err(Interruption::NoPause);
             }
             Phase::Prepared if service.supervisor.is_ready() => {
                 service.supervisor.answer(PauseAnswer::Pause(attempt.number));
-                attempt.phase = Phase::Pausing;
+                (attempt.phase, attempt.may_cover) = (Phase::Pausing, self.cuts.count);
             }
             Phase::Asking | Phase::Prepared | Phase::Pausing | Phase::Resuming => {
                 self.await_supervisor(service)?;
@@ -120,6 +125,7 @@ impl Engine {
     }
 
     fn begin_attempt(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
+        self.mark_due_doubts(service)?;
         let Some(directory) = self.cuts.directories.get_mut(&service.directory) else {
             return Ok(());
         };
@@ -139,7 +145,7 @@ impl Engine {
         service.attempt = Some(Attempt::new(self.cuts.next_number(), now_ms, is_at_rest));
         service.supervisor.let_run();
         if is_at_rest {
-            service.supervisor.set_open(&[]);
+            service.supervisor.set_open(OpenFiles::new());
             self.ask_for_marks(service, Phase::Marking);
         }
         Ok(())
@@ -190,6 +196,7 @@ impl Engine {
 
     fn begin_survey(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
         self.mark_open_files(service)?;
+        self.mark_doubts(service)?;
         let is_paused = service.is_paused();
         let ServiceCuts { draft, supervisor, habits, .. } = service;
         let marked_ms = self
@@ -261,8 +268,12 @@ impl Engine {
 
     /// From now on the directory stands still.
     pub(super) fn begin_pause(&mut self, service: &mut ServiceCuts) {
+        let has_doubts = service.has_doubts_for_flush();
         if let Some(attempt) = &mut service.attempt {
-            (attempt.is_paused, attempt.covers) = (true, self.cuts.count);
+            attempt.is_paused = true;
+            if !has_doubts {
+                attempt.covers = attempt.may_cover;
+            }
         }
         self.ask_for_marks(service, Phase::Marking);
     }
@@ -294,13 +305,15 @@ impl Engine {
             None => {}
         }
         let files = service.attempt.iter().flat_map(|it| it.largest.clone());
-        service.trouble = self
-            .cut_lacks_room(&service.directory)
-            .then(|| Trouble { kind: CutTrouble::NoRoom, files: files.collect() });
+        if self.cut_lacks_room(&service.directory) {
+            service.trouble = Some(Trouble { kind: CutTrouble::NoRoom, files: files.collect() });
+        } else if service.lacks_room() {
+            service.trouble = None;
+        }
         Ok(())
     }
 
-    /// Ends the attempt if a step of it was interrupted, and gives cuts up if that keeps happening.
+    /// Ends the attempt if a step of it was interrupted.
     pub(super) fn end_interrupted(
         &mut self,
         service: &mut ServiceCuts,
@@ -314,7 +327,10 @@ impl Engine {
         // Peers may still read the copies of a cut that was being sent, so those are not used again.
         let is_late = matches!(service.phase(), Some(Phase::Finishing(_) | Phase::Sending));
         service.draft.unsecure(|it: &Secured| is_late || it.is_unfinished());
-        let largest = service.end_attempt().map(|it| it.largest).unwrap_or_default();
+        // Without an attempt, it is the supervisor that has failed all flushes.
+        let (largest, covers) = service
+            .end_attempt()
+            .map_or((Vec::new(), self.cuts.count), |it| (it.largest, it.covers));
         let (kind, files) = match why {
             Interruption::Fatal(error) => return Err(error),
             Interruption::Circumstances => return Ok(()),
@@ -344,10 +360,9 @@ impl Engine {
                 (CutTrouble::Unreadable, Vec::new())
             }
         };
-        if let Some(until_ms) = service.pace.failed(now_ms) {
-            log::warn!("event=cuts_given_up directory=\"{}\" reason={kind:?}", service.directory);
-            service.trouble = Some(Trouble { kind, files });
-            service.switch.fall_back(until_ms);
+        service.pace.failed(now_ms);
+        if service.pace.keeps_failing() {
+            self.fall_back_or_stall(service, Trouble { kind, files }, covers)?;
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::sealed::SendFailure;
+use crate::cuts::CutTrouble;
 use crate::cuts::marks::{CutMark, CutMarks};
 use crate::name::RelPath;
 
@@ -18,6 +19,8 @@ pub(super) struct CutDirectory {
     /// The number of the last flush, and of the last one that a cut has satisfied.
     pub(super) demanded: u64,
     pub(super) covered: u64,
+    /// The last flush that gets no cut because they keep failing, and the cause.
+    refused: Option<(u64, CutTrouble)>,
     /// Why the cut that was being sent has ended.
     pub(super) send_failure: Option<SendFailure>,
 }
@@ -48,6 +51,22 @@ impl CutDirectory {
 
     /// Whether a flush waits for a cut.
     pub(super) fn is_urgent(&self) -> bool {
-        self.covered < self.demanded
+        self.owes(self.demanded)
+    }
+
+    /// Whether the flush with this number does.
+    pub(super) fn owes(&self, number: u64) -> bool {
+        self.covered < number && self.refusal(number).is_none()
+    }
+
+    /// Why the flush with this number gets no cut.
+    pub(super) fn refusal(&self, number: u64) -> Option<CutTrouble> {
+        let (last, why) = self.refused?;
+        (self.covered < number && number <= last).then_some(why)
+    }
+
+    /// The flushes up to this number get no cut.
+    pub(super) fn refuse_flushes(&mut self, last: u64, why: CutTrouble) {
+        self.refused = Some((last, why));
     }
 }

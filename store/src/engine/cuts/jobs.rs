@@ -78,7 +78,7 @@ impl Engine {
         let extended_min =
             if self.disk.folder.is_simulated() { IN_PLACE_BYTES_MIN } else { EXTENDED_BYTES_MIN };
         let has_changed_again = matches!(entry.bytes, DraftBytes::Wanted(Some(_)));
-        match service.supervisor.open.get(&stat.ino) {
+        match service.supervisor.open.get(&stat.ino).map(|it| it.access) {
             _ if stat.size < IN_PLACE_BYTES_MIN => Method::Copy,
             None if is_worth_a_risk && is_finished || service.lacks_room() => Method::InPlace,
             Some(WriteAccess::Appends) if is_worth_a_risk && stat.size >= extended_min => {
@@ -105,7 +105,7 @@ impl Engine {
         let order = |(path, entry): (&RelPath, &DraftEntry)| FileOrder {
             path: path.clone(),
             method: self.method_for(service, path, entry),
-            access: service.supervisor.open.get(&entry.seen.stat.ino).copied(),
+            open: service.supervisor.open.get(&entry.seen.stat.ino).copied(),
             expected: entry.origin.as_ref().map(|it| it.content),
             earlier: None,
         };
@@ -191,7 +191,8 @@ impl Engine {
             if secured.has_other_writer || !secured.stat.same_content_hint(&entry.seen.stat) {
                 outsiders.push(path.clone());
             }
-            if service.supervisor.open.get(&secured.stat.ino) == Some(&WriteAccess::Appends) {
+            if service.supervisor.open.get(&secured.stat.ino) == Some(&WriteAccess::Appends.into())
+            {
                 service.habits.growing.insert(path.clone());
             }
             if secured.database.is_some()

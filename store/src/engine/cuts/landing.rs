@@ -60,7 +60,7 @@ impl Engine {
         } else {
             service.pace.found_nothing(attempt.began_ms);
         }
-        service.trouble = None;
+        (service.trouble, service.is_current) = (None, true);
         attempt.phase = Phase::Landing(Landing {
             index: self.index.position().index,
             leaving: draft.entries.keys().cloned().collect(),
@@ -112,10 +112,14 @@ impl Engine {
         if entry.is_none_or(|it| it.is_new || it.secured().is_some()) {
             service.habits.stamps.remove(path);
         }
-        if let Some((id, row)) = self.row_at_path(path)?
-            && entry
-                .is_none_or(|it| row.is_seen_directory() && it.seen.stat.kind != Kind::Directory)
+        let Some((id, row)) = self.row_at_path(path)? else { return Ok(()) };
+        if let Some(Seen { stat, .. }) = &row.seen
+            && service.habits.names_of(stat.ino).next().is_none()
         {
+            // The draft has this inode at no path.
+            service.doubts.forget(stat.ino);
+        }
+        if entry.is_none_or(|it| row.is_seen_directory() && it.seen.stat.kind != Kind::Directory) {
             self.drop_rows_from(id)?;
             if let Some(base) = row.base.filter(|it| !self.cuts.to_place.contains_key(&it.id)) {
                 self.inbound.unplaced.remove(base.id);
@@ -134,6 +138,7 @@ impl Engine {
         let (mut seen, record) =
             (entry.seen.clone(), self.logged_at(path)?.filter(|it| it.changed <= index));
         service.habits.forget_sole_name(path, Some(seen.stat));
+        self.review_doubt(service, (path, entry), content_of(record.as_ref()))?;
         let is_logged = entry.has_new_bytes()
             || content_of(record.as_ref()) == entry.origin.as_ref().map(|it| it.content);
         if seen.body.is_none()

@@ -7,11 +7,15 @@
 //! 2. `jobs` has their bytes [secured](crate::securing). Both steps run before the pause, and again in it.
 //! 3. `sealing` makes steps of the draft, `holds` weighs them, and `sending` proposes them.
 //! 4. `landing` writes the rows.
+//!
+//! `doubts` marks the files whose times prove nothing, and `failing` decides what follows when no attempt succeeds.
 
 mod attempt;
 mod directory;
 mod diverting;
+mod doubts;
 mod draft;
+mod failing;
 mod holds;
 mod jobs;
 mod landing;
@@ -31,8 +35,9 @@ use self::directory::CutDirectory;
 use self::holds::CutHolds;
 use self::sending::Sending;
 use self::service::{Phase, ServiceCuts};
-use crate::cuts::CutStatus;
 use crate::cuts::marks::CutMark;
+use crate::cuts::open::IoMode;
+use crate::cuts::{CutStatus, CutTrouble};
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::files::Index;
@@ -49,7 +54,9 @@ pub(super) struct Cuts {
     services: BTreeMap<RelPath, ServiceCuts>,
     /// The directories in which cuts are on.
     directories: BTreeMap<RelPath, CutDirectory>,
-    /// The files in them that are placed as usual, because something else than a cut has changed them, and since when.
+    /// Those that send no single files, because cuts are about to be on again.
+    returning: Vec<RelPath>,
+    /// The files in directories with cuts that are placed as usual, because something else than a cut has changed them, and since when.
     to_place: BTreeMap<FileId, u64>,
     /// The last number that an attempt, a job, a question or a flush has got.
     count: u64,
@@ -120,7 +127,22 @@ impl Cuts {
 
     /// Whether such a cut is still missing.
     pub(super) fn owes(&self, below: &RelPath, number: u64) -> bool {
-        self.directories.values().any(|it| it.path.overlaps(below) && it.covered < number)
+        self.directories.values().any(|it| it.path.overlaps(below) && it.owes(number))
+    }
+
+    /// The directories that will get no such cut, because their cuts keep failing, and why.
+    pub(super) fn refusals(
+        &self,
+        below: &RelPath,
+        number: u64,
+    ) -> impl Iterator<Item = (&RelPath, CutTrouble)> {
+        let concerned = self.directories.values().filter(|it| it.path.overlaps(below));
+        concerned.filter_map(move |it| Some((&it.path, it.refusal(number)?)))
+    }
+
+    /// How a service may have written a file since it was last read; `None` if its times prove its bytes.
+    pub(super) fn doubt_about(&self, ino: u64) -> Option<IoMode> {
+        self.services.values().find_map(|it| it.doubts.mode_of(ino))
     }
 
     /// What a flush of a path waits for, if that is a cut.
@@ -185,6 +207,7 @@ impl Engine {
             self.with_service(&directory, |engine, service| {
                 engine.switch_cuts(service)?;
                 engine.advance_cut(service)?;
+                engine.report_stale_cut(service)?;
                 service
                     .supervisor
                     .answer_if_due(engine.clock.now_ms, service.switch.is_under_way());
@@ -200,6 +223,11 @@ impl Engine {
             it.switch.is_under_way() || it.attempt.is_some() || self.has_changes_to_cut(it)
         };
         let answers = self.cuts.services.values().filter_map(|it| it.supervisor.answer_ms());
-        answers.chain(self.next_tick(self.cuts.services.values().any(has_work))).min()
+        let idle = self.cuts.services.values().filter(|it| it.attempt.is_none());
+        let readings = idle.filter_map(|it| it.doubts.due_ms());
+        answers
+            .chain(readings)
+            .chain(self.next_tick(self.cuts.services.values().any(has_work)))
+            .min()
     }
 }

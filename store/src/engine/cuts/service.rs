@@ -9,6 +9,7 @@ use super::landing::Landing;
 use super::sealing::Sealing;
 use super::supervisor::Supervisor;
 use super::switch::Switch;
+use crate::cuts::doubts::{CutDoubts, Occasion};
 use crate::cuts::pace::CutPace;
 use crate::cuts::{CutStatus, CutTrouble};
 use crate::engine::fatal::Fatal;
@@ -16,7 +17,7 @@ use crate::files::Index;
 use crate::folder::Stat;
 use crate::index::IndexError;
 use crate::name::RelPath;
-use crate::securing::{JobResult, Obstacle};
+use crate::securing::{JobResult, Obstacle, Secured};
 use crate::service_lag::OPEN_NAMED_MAX;
 use crate::sqlite::files::DatabaseStamp;
 use crate::sqlite::paused::Stillness;
@@ -59,6 +60,8 @@ pub(super) struct Attempt {
     pub(super) prepared_ms: u64,
     /// The last flush that it satisfies.
     pub(super) covers: u64,
+    /// The last flush before it asked for the pause.
+    pub(super) may_cover: u64,
     /// The jobs so far.
     pub(super) rounds: u32,
     /// Whether the turn has ended, so that the service has no processes.
@@ -82,6 +85,7 @@ impl Attempt {
             began_ms: now_ms,
             prepared_ms: now_ms,
             covers: number,
+            may_cover: number,
             rounds: 0,
             is_at_rest,
             is_paused: false,
@@ -170,7 +174,14 @@ pub(super) struct ServiceCuts {
     pub(super) attempt: Option<Attempt>,
     pub(super) draft: CutDraft,
     pub(super) habits: Habits,
+    pub(super) doubts: CutDoubts,
     pub(super) trouble: Option<Trouble>,
+    /// Whether a pause of the running service has succeeded.
+    pub(super) was_paused: bool,
+    /// Whether an attempt has succeeded since cuts last kept failing.
+    pub(super) is_current: bool,
+    /// The earliest time for the next report about a stale cut.
+    pub(super) report_ms: u64,
     /// The files that a process outside the service has written, and when that was last seen.
     outsiders: BTreeMap<RelPath, u64>,
 }
@@ -196,6 +207,21 @@ impl ServiceCuts {
 
     pub(super) fn is_at_rest(&self) -> bool {
         self.attempt.as_ref().is_some_and(|it| it.is_at_rest)
+    }
+
+    /// Whether no process of the service is left.
+    pub(super) fn has_ended(&self) -> bool {
+        self.is_at_rest() || self.supervisor.has_ended()
+    }
+
+    /// Whether a flush would have files in doubt read. That is done before the pause.
+    pub(super) fn has_doubts_for_flush(&self) -> bool {
+        // A service without open files may have ended since its supervisor last said that it runs.
+        let may_have_ended = self.supervisor.open.is_empty();
+        let occasion = if may_have_ended { Occasion::End } else { Occasion::Flush };
+        let is_unproven = |secured: &Secured| may_have_ended && secured.writer.is_some();
+        self.doubts.wanted(occasion).next().is_some()
+            || self.draft.present().filter_map(|(_, it)| it.secured()).any(is_unproven)
     }
 
     pub(super) fn lacks_room(&self) -> bool {

@@ -1,9 +1,10 @@
 //! The daemon's side of the [messages](crate::cuts::PauseStep) of a supervisor.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::service::{Interruption, Phase, ServiceCuts};
-use crate::cuts::{OpenInode, PauseAnswer, PauseMessage, PauseStep, READY_HELD_MS, WriteAccess};
+use crate::cuts::open::{OpenFiles, PauseReport};
+use crate::cuts::{PAUSE_MAX_MS_ENDED, PauseAnswer, PauseStep, READY_HELD_MS};
 use crate::engine::clock::TICK_MS;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
@@ -25,7 +26,7 @@ pub(super) struct Supervisor {
     /// Whether it can pause the service, if it has said so in this run.
     pub(super) can_pause: Option<bool>,
     pause_max_ms: u64,
-    pub(super) open: BTreeMap<u64, WriteAccess>,
+    pub(super) open: OpenFiles,
     /// The inodes that have left that list since they were last looked at. A file that was opened by a name which is gone
     /// raises no event, not even when it is closed.
     pub(super) closed: BTreeSet<u64>,
@@ -38,6 +39,11 @@ pub(super) struct Supervisor {
 impl Supervisor {
     pub(super) fn is_ready(&self) -> bool {
         self.ready_ms.is_some()
+    }
+
+    /// Whether it has last said that no process of the service is left.
+    pub(super) fn has_ended(&self) -> bool {
+        self.can_pause == Some(true) && self.pause_max_ms >= PAUSE_MAX_MS_ENDED
     }
 
     pub(super) fn answer(&mut self, answer: PauseAnswer) {
@@ -80,29 +86,28 @@ impl Supervisor {
     }
 
     /// Takes a new list of the open files.
-    pub(super) fn set_open(&mut self, open: &[OpenInode]) {
-        let former =
-            std::mem::replace(&mut self.open, open.iter().map(|it| (it.ino, it.access)).collect());
+    pub(super) fn set_open(&mut self, open: OpenFiles) {
+        let former = std::mem::replace(&mut self.open, open);
         self.closed.extend(former.into_keys().filter(|ino| !self.open.contains_key(ino)));
     }
 
     /// Another turn begins. The files of this one are still looked at once more.
     pub(super) fn dismiss(&mut self) {
         self.answer(PauseAnswer::NoTurn);
-        self.set_open(&[]);
+        self.set_open(OpenFiles::new());
         *self = Self { closed: std::mem::take(&mut self.closed), ..Self::default() };
     }
 
-    fn receive(&mut self, request: Request, step: &PauseStep, now_ms: u64) {
+    fn receive(&mut self, request: Request, report: &PauseReport, now_ms: u64) {
         self.let_run();
         (self.waiting, self.missed_ms, self.overdue_at) = (Some(request), None, None);
-        match step {
-            PauseStep::Ready { open, pause_max_ms } => {
+        match report.message.step {
+            PauseStep::Ready { pause_max_ms, .. } => {
                 (self.can_pause, self.ready_ms) = (Some(true), Some(now_ms));
-                self.pause_max_ms = *pause_max_ms;
-                self.set_open(open);
+                self.pause_max_ms = pause_max_ms;
+                self.set_open(report.open_files());
             }
-            PauseStep::Paused { open, .. } => self.set_open(open),
+            PauseStep::Paused { .. } => self.set_open(report.open_files()),
             PauseStep::Unable => (self.can_pause, self.ready_ms) = (Some(false), Some(now_ms)),
             PauseStep::Resumed { .. } => self.let_run(),
         }
@@ -114,8 +119,9 @@ impl Engine {
     pub(in crate::engine) fn pause_request(
         &mut self,
         request: Request,
-        message: &PauseMessage,
+        report: &PauseReport,
     ) -> Result<(), Fatal> {
+        let message = &report.message;
         if self
             .cuts
             .services
@@ -126,7 +132,8 @@ impl Engine {
             return Ok(());
         }
         self.with_service(&message.directory, |engine, service| {
-            service.supervisor.receive(request, &message.step, engine.clock.now_ms);
+            service.supervisor.receive(request, report, engine.clock.now_ms);
+            engine.review_fallback(service)?;
             let result = engine.follow_supervisor(service, &message.step);
             engine.end_interrupted(service, result)
         })
@@ -152,6 +159,8 @@ impl Engine {
             PauseStep::Paused { .. } => service.supervisor.let_run(),
             PauseStep::Resumed { number, pause_us, is_whole } => {
                 service.pace.paused(pause_us, self.clock.now_ms);
+                // A pause without processes takes no time.
+                service.was_paused |= is_whole && pause_us > 0;
                 match service.phase() {
                     _ if current != Some(number) => {}
                     Some(Phase::Resuming) if is_whole => self.end_pause(service)?,
@@ -168,12 +177,12 @@ impl Engine {
                 );
                 return Err(Interruption::NoPause);
             }
-            PauseStep::Ready { .. } => match service.phase() {
+            // Even without a pause, the survey shows whether anything has changed, and what.
+            PauseStep::Ready { .. } | PauseStep::Unable => match service.phase() {
                 None => self.mark_open_files(service)?,
                 Some(Phase::Asking) => self.ask_for_marks(service, Phase::Marking),
                 Some(_) => {}
             },
-            PauseStep::Unable => {}
         }
         Ok(())
     }

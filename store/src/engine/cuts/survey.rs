@@ -14,6 +14,7 @@ use super::service::{Interruption, ServiceCuts};
 use crate::content_id::INLINE_BYTES_MAX;
 use crate::cuts::WriteAccess;
 use crate::cuts::marks::{CutMark, CutMarks, Suspicion};
+use crate::cuts::open::{IoMode, OpenFile};
 use crate::directory_time::stands_for;
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::WatchRequest;
@@ -62,26 +63,25 @@ impl Engine {
         for path in closed.iter().flat_map(|ino| service.habits.names_of(*ino)) {
             self.mark_for_cut(path, Suspicion::Closed);
         }
-        let closed = closed.iter().map(|ino| (ino, &WriteAccess::Writes));
-        for (&ino, &access) in service.supervisor.open.iter().chain(closed) {
+        let open = service.supervisor.open.iter().map(|(ino, file)| (*ino, *file));
+        let all = open.chain(closed.iter().map(|ino| (*ino, WriteAccess::Writes.into())));
+        for (ino, OpenFile { access, io }) in all.collect::<Vec<_>>() {
             let is_mapped = access == WriteAccess::Maps;
             service.habits.mapped.extend((is_mapped && has_times).then_some(ino));
-            let suspicion = if is_mapped && !read.contains(&ino) {
+            let has_ended_queue = !service.supervisor.open.contains_key(&ino)
+                && service.doubts.mode_of(ino) > Some(IoMode::Synchronous);
+            let suspicion = if is_mapped && !read.contains(&ino) || has_ended_queue {
                 Suspicion::Written
             } else {
                 Suspicion::Unknown
             };
-            let mut rows: BTreeSet<_> = self.tables()?.of_inode(ino)?.into_iter().collect();
-            for path in service.habits.names_of(ino) {
-                rows.extend(self.resolve_local(&path)?);
-            }
-            for id in rows {
+            for (id, path) in self.rows_of_inode(service, ino)? {
+                service.doubts.opened(ino, io);
                 let Some(Placed { parent, name, seen: Some(seen), .. }) = self.row(id)? else {
                     continue;
                 };
-                if (suspicion == Suspicion::Written
-                    || !self.look(parent, &name).is_surely(|now| is_unchanged(&seen, now)))
-                    && let Some(path) = self.path_of_row(id)?
+                if suspicion == Suspicion::Written
+                    || !self.look(parent, &name).is_surely(|now| is_unchanged(&seen, now))
                 {
                     self.mark_for_cut(path, suspicion);
                 }
@@ -400,6 +400,7 @@ impl Engine {
             }
             return Ok(DraftEntry { seen, origin: None, bytes: DraftBytes::Known, is_new });
         }
+        let suspicion = own.map_or(suspicion, |_| service.doubts.weigh(stat.ino, suspicion));
         let has_left = |from: &RelPath| {
             from.is_within(&service.directory)
                 && !self.disk.folder.look(from).may_be(|it| it.same_inode(stat))

@@ -29,8 +29,15 @@ const AGAIN_MS: u64 = 1_000;
 #[derive(Debug, Default)]
 pub(super) struct Switch {
     step: Option<SwitchStep>,
-    /// Until then cuts are given up.
-    fallback_until_ms: u64,
+    fallback: Option<Fallback>,
+}
+
+/// A time in which the service sends single files, because its cuts kept failing.
+#[derive(Debug)]
+struct Fallback {
+    until_ms: u64,
+    /// The only file that it may overwrite meanwhile.
+    database: RelPath,
 }
 
 #[derive(Debug)]
@@ -47,8 +54,18 @@ impl Switch {
         self.step.is_some()
     }
 
-    pub(super) fn fall_back(&mut self, until_ms: u64) {
-        *self = Self { step: Some(SwitchStep::Due(0)), fallback_until_ms: until_ms };
+    pub(super) fn fall_back(&mut self, until_ms: u64, database: RelPath) {
+        let fallback = Some(Fallback { until_ms, database });
+        *self = Self { step: Some(SwitchStep::Due(0)), fallback };
+    }
+
+    /// The database of the fallback, while that lasts.
+    pub(super) fn fallback_database(&self, now_ms: u64) -> Option<&RelPath> {
+        self.fallback.as_ref().filter(|it| now_ms < it.until_ms).map(|it| &it.database)
+    }
+
+    pub(super) fn end_fallback(&mut self) {
+        self.fallback = None;
     }
 }
 
@@ -74,6 +91,11 @@ impl Engine {
         Ok(series.any(|it| noted.contains(&it.token)))
     }
 
+    /// Whether this disk has decided the cuts of a recent turn.
+    pub(in crate::engine) fn has_cut_turns(&self) -> Result<bool, Fatal> {
+        Ok(!self.noted_turns()?.is_empty())
+    }
+
     /// The folder is another one than in the last run.
     pub(in crate::engine) fn forget_cut_turns(&mut self) -> Result<(), Fatal> {
         self.drop_meta(TURNS_ROW)
@@ -92,11 +114,34 @@ impl Engine {
             (CutMode::On, _) if !self.cuts.directories.contains_key(&service.directory) => {
                 CutMode::Off
             }
-            (_, Some(false)) => CutMode::Off,
-            _ if self.clock.now_ms < service.switch.fallback_until_ms => CutMode::Failed,
-            (_, Some(true)) if !self.has_turn_ended(service) => CutMode::On,
+            _ if service.switch.fallback_database(self.clock.now_ms).is_some() => CutMode::Failed,
+            (CutMode::Failed, _) => CutMode::On,
+            (_, Some(false)) if !self.has_had_cuts(service) => CutMode::Off,
+            (_, Some(_)) if !self.has_turn_ended(service) => CutMode::On,
             (logged, _) => logged,
         }
+    }
+
+    /// Whether the service relies on cuts. One that could never be paused is sent file by file.
+    fn has_had_cuts(&self, service: &ServiceCuts) -> bool {
+        let record = self.index.services().at(&service.directory);
+        service.was_paused || record.is_some_and(|it| it.has_had_cuts(self.wall_now_ms()))
+    }
+
+    /// Whether cuts are being turned on for a service that relies on them, so that its single files have to wait.
+    pub(super) fn is_returning_to_cuts(&self, service: &ServiceCuts) -> bool {
+        // An adoption, or a file that the folder lacks, may itself wait for one of those files.
+        let must_wait = match self.logged_mode(&service.directory) {
+            CutMode::On => false,
+            CutMode::Off => self.has_had_cuts(service) && self.is_whole(&service.directory),
+            CutMode::Failed => true,
+        };
+        must_wait && self.lifecycle.adoption.is_none() && self.wanted_mode(service) == CutMode::On
+    }
+
+    /// Whether the folder is known to have all files of a service.
+    fn is_whole(&self, directory: &RelPath) -> bool {
+        self.has_scanned() && self.lifecycle.suspects.is_empty() && self.has_all_files_of(directory)
     }
 
     /// Takes the next step towards the mode that is wanted.
@@ -104,9 +149,7 @@ impl Engine {
         let (wanted, now_ms, checkpoints) =
             (self.wanted_mode(service), self.clock.now_ms, self.lifecycle.checkpoint.count);
         let is_reached = wanted == self.logged_mode(&service.directory);
-        let is_whole = self.has_scanned()
-            && self.lifecycle.suspects.is_empty()
-            && self.has_all_files_of(&service.directory);
+        let is_whole = self.is_whole(&service.directory);
         service.switch.step = match service.switch.step.take() {
             Some(SwitchStep::Reported(answer))
                 if matches!(answer.try_recv(), Err(TryRecvError::Empty)) =>
@@ -248,7 +291,6 @@ impl Engine {
             // A state that this node took over may have it.
             uneven.extend(service.draft.entries.keys().cloned());
         }
-        (service.draft, service.habits) = (CutDraft::default(), Habits::default());
         self.tell_watcher_services();
         self.ask_watch(WatchRequest::Rescan(directory.clone()));
         self.clients.barriers.flushes.begin_again_at(&directory);
@@ -263,6 +305,8 @@ impl Engine {
                 self.inbound.unplaced.insert(file);
             }
         }
+        self.hand_over_doubts(service)?;
+        (service.draft, service.habits) = (CutDraft::default(), Habits::default());
         Ok(())
     }
 

@@ -12,6 +12,9 @@ use crate::time::Time;
 /// A change must be this much older than the last journal to be certainly seen: the time from the stop of the watcher
 /// to the last journal at a clean stop, plus the coarsest clock (2 s).
 const MARGIN_SECS: i64 = 15;
+/// The same on the writer of a service. Its [files in doubt](crate::cuts::doubts) are not stored, and a queued write
+/// may have landed since they were read.
+const WRITER_MARGIN_SECS: i64 = 120;
 
 /// The row of the engine's table that stores the time over restarts.
 const RACY_ROW: &str = "racy";
@@ -23,7 +26,8 @@ impl Engine {
     /// before.
     pub(in crate::engine) fn begin_racy(&mut self) -> Result<(), Fatal> {
         self.load_explained()?;
-        let margin = |last: Time| Time { secs: last.secs.saturating_sub(MARGIN_SECS), ..last };
+        let secs = if self.has_cut_turns()? { WRITER_MARGIN_SECS } else { MARGIN_SECS };
+        let margin = |last: Time| Time { secs: last.secs.saturating_sub(secs), ..last };
         let former = self.rows.former_written().map(margin);
         let open = self.meta(RACY_ROW)?.and_then(|bytes| postcard::from_bytes(&bytes).ok());
         self.lifecycle.racy.since = former.into_iter().chain(open).min();
@@ -68,7 +72,7 @@ impl Engine {
         id: LocalId,
         mut row: Placed,
     ) -> Result<(), Fatal> {
-        self.lifecycle.racy.done.insert(id);
+        self.lifecycle.racy.was_read(id);
         if row.seen.as_ref().is_some_and(|seen| seen.stat.size <= INLINE_BYTES_MAX) {
             return self.look_again(id);
         }

@@ -120,6 +120,7 @@ impl Engine {
             | Blocker::RateLimit(_)
             | Blocker::Content
             | Blocker::Corrupt
+            | Blocker::Cuts
             | Blocker::HeldDeletion
             | Blocker::HistoryRoom
             | Blocker::Repeats { .. } => (Tie::Need, Vec::new()),

@@ -150,6 +150,7 @@ impl Engine {
     /// Drafts a batch of each queue, until the draft is full.
     fn draft_queues(&mut self, queues: Vec<ZoneRows>, draft: &mut Draft) -> Result<(), Fatal> {
         self.begin_commit_order();
+        self.review_single_files()?;
         let edited_rules = self.edited_rules();
         draft.rules = self.rules_to_come()?;
         let mut queues = queues.into_iter();
@@ -185,7 +186,9 @@ impl Engine {
                 self.pending.note_blocker(id, Blocker::LargeFile(Some(first)));
                 continue;
             }
-            let drafted = if !is_large
+            let drafted = if self.waits_for_cuts(id)? {
+                Drafted::Blocked(Blocker::Cuts)
+            } else if !is_large
                 && !draft.is_done(id)
                 && let Some(rename) = self.rename_before(id, &renames)?
             {

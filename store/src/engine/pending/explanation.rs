@@ -320,6 +320,7 @@ impl Explanation {
             Blocker::Rules => {
                 queued("is waiting until a change to the ignore rules that match it is committed")
             }
+            Blocker::Cuts => queued("is waiting for the next cut of its service"),
             Blocker::Directory => queued("is waiting until its parent directory is sent"),
             Blocker::Merge(_) => {
                 queued("is waiting to be merged with a directory that gets its name")

@@ -49,6 +49,8 @@ pub(in crate::engine) enum Blocker {
     StrictOrder(Option<LocalId>),
     /// In a directory of this writer: a database waits for files, or a deletion for databases.
     Commits,
+    /// It is in the directory of a service whose cuts are being turned on again.
+    Cuts,
     /// It is a deletion of something that this symlink in the log still leads to.
     Link(LocalId),
     /// It is a directory that was moved or made readable after files below it were deleted.

@@ -5,6 +5,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 use crate::locate::LocalFile;
+use crate::name::RelPath;
 use crate::placed::{LocalId, Placed};
 
 impl Engine {
@@ -12,6 +13,22 @@ impl Engine {
         for id in self.scrubs.doubts.take_due(self.clock.now_ms) {
             if !self.check_file(id)? {
                 self.scrubs.doubts.remove(id);
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes pending work of the files that may have a write which their times do not show, so that a flush waits for it.
+    pub(in crate::engine) fn read_doubts_below(&mut self, below: &RelPath) -> Result<(), Fatal> {
+        for id in self.scrubs.doubts.of_writers().collect::<Vec<_>>() {
+            if self.path_of_row(id)?.is_some_and(|path| path.is_within(below))
+                && !self.pending.is_unsettled(id)
+                && !self.scrubs.distrusts(id)
+                && !self.is_cut_row(id)?
+                && let Some(row) = self.row(id)?.filter(|row| row.content().is_some())
+            {
+                self.scrubs.doubts.remove(id);
+                self.read_racy(id, row)?;
             }
         }
         Ok(())
@@ -35,7 +52,12 @@ impl Engine {
         let suspects = &self.scrubs.suspects;
         let at_risk = |id: &LocalId| suspects.get(*id).is_some_and(|it| it.risk.is_some());
         let linked: Vec<_> = suspects.ids().filter(at_risk).collect();
-        for id in std::mem::take(&mut self.scrubs.doubts).into_rows().chain(linked) {
+        // A file that was read while it was open may get further bytes under the same times, and be closed unseen.
+        let mut open = Vec::new();
+        for path in &self.sightings.open_for_writing {
+            open.extend(self.resolve_local(path)?);
+        }
+        for id in std::mem::take(&mut self.scrubs.doubts).into_rows().chain(linked).chain(open) {
             self.forget_content(id)?;
         }
         self.save_explained()?;

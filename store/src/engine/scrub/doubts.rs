@@ -55,6 +55,11 @@ impl Doubts {
         self.rows.get(&id).map(|doubt| doubt.risk)
     }
 
+    /// The files that a writer has had open.
+    pub(super) fn of_writers(&self) -> impl Iterator<Item = LocalId> {
+        self.rows.iter().filter(|(_, doubt)| doubt.risk == WriteRisk::Writer).map(|(id, _)| *id)
+    }
+
     pub(super) fn remove(&mut self, id: LocalId) {
         self.rows.remove(&id);
     }

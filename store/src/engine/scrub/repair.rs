@@ -197,6 +197,8 @@ impl Engine {
                     "{}. If no host has an intact copy, restore the file from a backup",
                     transfers.why_missing(*content)
                 )
+            } else if self.runs_service_at(path) {
+                "is not replaced while its service runs here: move or stop the service to have it repaired".to_owned()
             } else if transfers.fetching.contains(content)
                 || self.clock.now_ms < self.scrubs.patient_until_ms
             {
@@ -221,6 +223,8 @@ impl Engine {
             && self.has_scanned()
             && self.is_settled(file.row)
             && self.scrubs.doubts.risk(file.row) != Some(WriteRisk::Writer)
+            && self.cuts.doubt_about(file.stat.ino).is_none()
+            && !self.runs_service_at(&file.path)
             && !self.sightings.open_for_writing.contains(&file.path);
         Ok((is_at_rest && !self.is_ignored_row(file.row, &row)?).then_some(row))
     }

@@ -11,6 +11,7 @@ use super::{EVENTS_SETTLED_SECS, ROTTEN_MAX};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::UNREADABLE;
 use crate::contents::live_file::is_damage;
+use crate::cuts::open::IoMode;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::ports::{Outgoing, WatchRequest};
@@ -51,15 +52,23 @@ impl Engine {
         if self.suspect_rot((file.row, &row), found, None)? {
             return Ok(());
         }
-        if found == UNREADABLE {
-            self.scrubs.problems.add(format!(
-                "{}: cannot be read, and is not replaced because it may have been edited: check \
-                 the disk, and restore the file",
-                file.path
-            ));
-        } else if self.scrubs.doubts.risk(file.row).is_some() {
-            self.take_as_edit(file.row)?;
-        }
+        let finding = match self.cuts.doubt_about(file.stat.ino) {
+            _ if found == UNREADABLE => {
+                "cannot be read, and is not replaced because it may have been edited: check the disk, and restore \
+                 the file"
+            }
+            Some(IoMode::Synchronous) => {
+                "differs from the last cut under the same times, and is not replaced because its service has had it \
+                 open for writing. It is sent when the service stops: check the disk, and restore the service if the \
+                 file is corrupt"
+            }
+            Some(IoMode::Asynchronous | IoMode::Direct) => return self.take_as_edit(file.row),
+            None if self.scrubs.doubts.risk(file.row).is_some() => {
+                return self.take_as_edit(file.row);
+            }
+            None => return Ok(()),
+        };
+        self.scrubs.problems.add(format!("{}: {finding}", file.path));
         Ok(())
     }
 
@@ -159,6 +168,7 @@ impl Engine {
             if is_base { Ok(true) } else { self.is_content_known(body) }
         })?;
         if may_be_written
+            || self.cuts.doubt_about(seen.stat.ino).is_some()
             || !is_version
             || row.parent == LocalId::QUARANTINE
             || seen.stat.ctime == Time::default()
@@ -220,7 +230,10 @@ impl Engine {
         };
         let risk = suspect.risk.max(self.scrubs.doubts.risk(id));
         // A writer with a mapping changes no time until its pages are written back.
-        if risk == Some(WriteRisk::Writer) || file.lease() == Lease::Busy {
+        if risk == Some(WriteRisk::Writer)
+            || file.lease() == Lease::Busy
+            || self.cuts.doubt_about(now.ino).is_some()
+        {
             return Ok(RotVerdict::Edit);
         }
         // `ln a b; rm a` changes the file without an event for `b`, and so does `ln b c`.

@@ -171,6 +171,17 @@ fn other_bytes_are_an_edit_after_a_writer_until_the_file_was_found_sound() {
     }
 }
 
+/// A queued write lands after the times have changed, and only the close tells of it.
+#[test]
+fn a_flush_reads_a_large_file_that_a_writer_has_closed_under_the_same_times() {
+    let (mut fleet, late) = (fleet_with(&"s".repeat(40_000)), "e".repeat(40_000));
+    damage(&mut fleet, &late);
+    report(&mut fleet, "f", Hint::WROTE);
+    let answer = fleet.ask(1, Query::Flush { below: rel(""), timeout_ms: 500 });
+    assert!(matches!(answer, Answer::Flushed(_)), "{answer:?}");
+    assert!(is_version(&mut fleet, &late));
+}
+
 #[test]
 fn a_chmod_does_not_spread_rot_that_is_known() {
     for len in [9, 40_000] {

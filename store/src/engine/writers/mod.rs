@@ -91,6 +91,15 @@ impl Engine {
         self.lose_needed(id)
     }
 
+    /// Whether a path is in the directory of a service that runs on this host.
+    pub(super) fn runs_service_at(&self, path: &RelPath) -> bool {
+        self.index.rules().writers().any(|(directory, writer)| {
+            let is_locked =
+                writer.lock.is_some_and(|token| self.index.locks().get(token).is_some());
+            is_locked && path.is_within(&directory) && self.writers.is_own(&directory)
+        })
+    }
+
     /// Takes up the writers that the rules name now.
     pub(super) fn writers_changed(&mut self) -> Result<(), Fatal> {
         self.follow_services();

@@ -1,4 +1,4 @@
-//! When the next cut begins, and when cuts are given up. Times are in milliseconds of one clock.
+//! When the next cut begins, and when cuts count as failing. Times are in milliseconds of one clock.
 
 use std::collections::VecDeque;
 
@@ -17,11 +17,13 @@ const APART_MS_MAX: u64 = 10_000;
 const RUNS_PER_PAUSE: u64 = 19;
 /// The least time between a failure and the next attempt.
 const RETRY_MS: u64 = 100;
-/// Cuts are given up after so many failures in a row,
+/// Cuts keep failing after so many failures in a row,
 const FAILURES_MAX: u32 = 3;
 /// if those have lasted so long.
 const FAILING_MS: u64 = 10_000;
-/// They are tried again after this time, which doubles with each fallback,
+/// From then on, only a flush brings an attempt sooner than this.
+const STALLED_RETRY_MS: u64 = 5_000;
+/// After a fallback to single files, they are tried again after this time, which doubles with each fallback,
 const FALLBACK_MS_MIN: u64 = 60_000;
 /// up to this.
 const FALLBACK_MS_MAX: u64 = 3_600_000;
@@ -36,6 +38,7 @@ pub struct CutPace {
     next_urgent_ms: u64,
     failures: u32,
     first_failure_ms: u64,
+    keeps_failing: bool,
     /// The length of the last fallback, or 0 if a cut has succeeded since.
     fallback_ms: u64,
     recent_us: VecDeque<u64>,
@@ -67,7 +70,7 @@ impl CutPace {
 
     /// An attempt has found that the log is up to date.
     pub fn found_nothing(&mut self, began_ms: u64) {
-        (self.failures, self.fallback_ms) = (0, 0);
+        (self.failures, self.fallback_ms, self.keeps_failing) = (0, 0, false);
         self.next_ms = self.next_ms.max(began_ms + APART_MS_MIN);
     }
 
@@ -86,26 +89,37 @@ impl CutPace {
         self.next_urgent_ms = now_ms + APART_MS_MIN;
     }
 
-    /// An attempt has failed. If cuts are to be given up, returns when they are tried again.
-    pub fn failed(&mut self, now_ms: u64) -> Option<u64> {
+    /// An attempt has failed.
+    pub fn failed(&mut self, now_ms: u64) {
         if self.failures == 0 {
             self.first_failure_ms = now_ms;
         }
-        self.failures += 1;
+        self.failures = self.failures.saturating_add(1);
         // Even a flush leaves the service half of the time.
         let last_pause_ms = self.recent_us.front().map_or(0, |pause_us| pause_us / 1_000);
         self.next_urgent_ms = now_ms.saturating_add(last_pause_ms.max(RETRY_MS));
         // Nothing is sent between the attempts, so those after a fallback are not repeated for long.
-        let is_over = if self.fallback_ms > 0 {
+        self.keeps_failing |= if self.fallback_ms > 0 {
             self.next_ms(false) >= self.first_failure_ms + APART_MS_MIN
         } else {
             self.failures >= FAILURES_MAX && now_ms >= self.first_failure_ms + FAILING_MS
         };
-        is_over.then(|| {
-            self.failures = 0;
-            self.fallback_ms = (2 * self.fallback_ms).clamp(FALLBACK_MS_MIN, FALLBACK_MS_MAX);
-            self.next_ms.max(now_ms + self.fallback_ms)
-        })
+        if self.keeps_failing {
+            self.next_ms = self.next_ms.max(now_ms + STALLED_RETRY_MS);
+        }
+    }
+
+    /// Whether all attempts have failed for some time.
+    #[must_use]
+    pub fn keeps_failing(&self) -> bool {
+        self.keeps_failing
+    }
+
+    /// The service falls back to single files. Returns when cuts are tried again.
+    pub fn fall_back(&mut self, now_ms: u64) -> u64 {
+        (self.failures, self.keeps_failing) = (0, false);
+        self.fallback_ms = (2 * self.fallback_ms).clamp(FALLBACK_MS_MIN, FALLBACK_MS_MAX);
+        self.next_ms.max(now_ms + self.fallback_ms)
     }
 
     /// Its figures.
@@ -153,13 +167,17 @@ mod tests {
     #[test]
     fn cuts_are_given_up_only_after_lasting_failures_and_for_ever_longer() {
         let mut pace = CutPace::default();
-        assert_eq!([0, 100, 200, 300].map(|now_ms| pace.failed(now_ms)), [None; 4]);
+        let fail = |pace: &mut CutPace, now_ms| {
+            pace.failed(now_ms);
+            pace.keeps_failing().then(|| pace.fall_back(now_ms))
+        };
+        assert_eq!([0, 100, 200, 300].map(|now_ms| fail(&mut pace, now_ms)), [None; 4]);
         pace.succeeded(400, 0, 400);
         assert_eq!(
-            [20_000, 40_000, 60_000].map(|now_ms| pace.failed(now_ms)),
+            [20_000, 40_000, 60_000].map(|now_ms| fail(&mut pace, now_ms)),
             [None, None, Some(120_000)]
         );
         pace.paused(1_000_000, 121_000);
-        assert_eq!(pace.failed(121_000), Some(241_000));
+        assert_eq!(fail(&mut pace, 121_000), Some(241_000));
     }
 }

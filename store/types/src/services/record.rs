@@ -114,7 +114,8 @@ pub enum HostTrouble {
     NotReady,
     /// Its last start there failed.
     FailedToStart,
-    /// Another host has taken over without this one's last changes.
+    /// Another host has taken over without this one's last changes. On the last writer, see
+    /// [`ServiceRecord::stale_turn`].
     LeftBehind,
     /// The host was replaced, and no supervisor has reported there since. The locks of the former one may still be held.
     Replaced,
@@ -303,6 +304,27 @@ impl ServiceRecord {
     #[must_use]
     pub fn cut_turn(&self) -> Option<&Turn> {
         self.turns.last().filter(|turn| turn.cuts == CutMode::On)
+    }
+
+    /// That turn, if its host has reported that the last cut is [too old](crate::cuts::STALE_CUT_MS) for a takeover.
+    /// A further cut ends this, and so does the admin's order to start the service.
+    #[must_use]
+    pub fn stale_turn(&self) -> Option<&Turn> {
+        self.cut_turn().filter(|turn| self.trouble_on(&turn.node) == Some(HostTrouble::LeftBehind))
+    }
+
+    /// Whether it has run with cuts since they were last off. Cuts are turned on before it starts, so they count only
+    /// if they have outlasted the supervisor's report that it cannot be paused.
+    #[must_use]
+    pub fn has_had_cuts(&self, wall_ms: u64) -> bool {
+        let Some(CutRun { first, last: None }) = self.cut_runs.last().copied() else {
+            return false;
+        };
+        let next_tokens = self.turns.iter().skip(1).map(|it| Some(it.token)).chain([None]);
+        self.turns.iter().zip(next_tokens).any(|(turn, next)| {
+            let length_ms = turn.ended_ms.unwrap_or(wall_ms).saturating_sub(turn.began_ms);
+            next.map_or(turn.cuts == CutMode::On, |next| first < next) && length_ms >= STEADY_MS
+        })
     }
 
     /// What is wrong with it on a node.

@@ -108,6 +108,29 @@ fn only_a_writer_that_goes_on_with_unsent_changes_keeps_its_cuts() {
 }
 
 #[test]
+fn a_service_has_had_cuts_once_they_have_lasted_and_until_they_are_turned_off() {
+    use crate::cuts::CutMode::{Off, On};
+    let mut log = Log::default();
+    let set = |log: &mut Log, mode| {
+        log.act("a", ServiceAction::Report(log.token, TurnReport::Cuts(mode))).unwrap();
+    };
+    let has_had = |log: &Log| log.record().has_had_cuts(log.wall_ms);
+    // A short turn of a service that cannot be paused ends before that is reported.
+    for (seconds, expected) in [(5, false), (60, true), (0, true)] {
+        log.claim("a");
+        set(&mut log, On);
+        log.run_for(seconds);
+        assert_eq!(has_had(&log), expected);
+        log.end(TurnEnd::Terminated);
+    }
+    log.claim("a");
+    assert!(has_had(&log));
+    set(&mut log, Off);
+    log.run_for(60);
+    assert!(!has_had(&log));
+}
+
+#[test]
 fn after_a_fallback_the_directory_is_a_cut_only_from_the_next_one_on() {
     use crate::cuts::CutMode::{Failed, On};
     use TurnReport::{Cuts, Started};

@@ -13,7 +13,7 @@ mod trials;
 mod workload;
 
 pub(super) use self::judge::CutJudge;
-pub(super) use self::pauses::{Freezer, PauseFault, Pauser};
+pub(super) use self::pauses::{Freezer, PauseFault, Pauser, Processes};
 pub(super) use self::workload::STORE;
 pub(in crate::folder_sim) use self::workload::Workload;
 

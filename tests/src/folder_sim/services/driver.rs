@@ -19,7 +19,7 @@ use pickbox_supervisor::machine::{
 };
 
 use super::client::unexpected;
-use super::cuts::Pauser;
+use super::cuts::{Pauser, Processes};
 use super::directory;
 use super::held_lock::HeldLock;
 use super::program::Job;
@@ -166,12 +166,14 @@ impl Driver {
                 if !self.job.start(system.now(), deadline) {
                     return Ok(Event::Overdue);
                 }
+                self.pauser.iter().for_each(|pauser| pauser.note(Processes::Running));
                 system.started.set(Some(self.job.clone()));
             }
             Action::WatchService(deadline) => return Ok(self.watch(deadline).await),
             Action::EndService => {
                 self.job.end_soon(system.now());
                 system.wait(Duration::MAX, || !self.job.is_running()).await;
+                self.pauser.iter().for_each(|pauser| pauser.note(Processes::Ended));
             }
         }
         Ok(Event::Done)

@@ -159,7 +159,10 @@ fn reboot(site: &mut Site<'_>, Target { at, .. }: Target) -> Result<(), String> 
     Ok(())
 }
 
-fn crash_host(site: &mut Site<'_>, Target { at, is_alone }: Target) -> Result<(), String> {
+pub(super) fn crash_host(
+    site: &mut Site<'_>,
+    Target { at, is_alone }: Target,
+) -> Result<(), String> {
     site.program.take_if(|it| it.at == at);
     site.managers[at].kill_supervisor(site.world.now());
     site.world.hosts[at].kill();

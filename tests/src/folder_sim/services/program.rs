@@ -134,6 +134,7 @@ impl Program {
 
     pub(super) fn step(&mut self, world: &mut World, ledger: &mut Ledger) -> Result<(), String> {
         let now = world.now();
+        self.workload.iter().for_each(|it| lock(it).run_disk(&mut world.report.tally));
         if self.job.deadline.get().is_some_and(|deadline| now >= deadline) {
             self.job.exit(KILLED);
         }

@@ -2,13 +2,14 @@
 
 use std::fs;
 use std::io::Write;
+use std::process::Child;
 
 use pickbox_store::cuts::{CutStatus, CutTrouble};
 use pickbox_tests::cluster::Cluster;
 use pickbox_tests::needs::lacks;
 
 use super::pinned::{serve, work};
-use super::services::{own, stop};
+use super::services::{await_service, own, stop};
 use crate::locks::{await_file, finish, start};
 
 const PATIENT: &str = "--ttl 60 --max-pause 20s";
@@ -132,6 +133,66 @@ fn a_process_outside_the_service_is_reported() {
     stop(owner);
 }
 
+/// A service with one SQLite database and an upload, whose cuts fail until the file `sql` is removed.
+fn fall_back(cluster: &Cluster) -> Child {
+    // A transaction without a journal on the disk that has begun to write.
+    let sql = "PRAGMA journal_mode=MEMORY; PRAGMA cache_size=1; CREATE TABLE t(x); BEGIN; INSERT INTO t VALUES (randomblob(900000));\n.once begun\nSELECT 1;\n";
+    fs::write(cluster.root().join("sql"), sql).unwrap();
+    let owner = own(
+        cluster,
+        0,
+        PATIENT,
+        r#"(cat sql; while [ -e sql ]; do sleep 0.1; done) | sqlite3 "$F/app/busy.db"; exec sleep 600"#,
+    );
+    await_file(cluster, "begun");
+    cluster.write(0, "app/upload", "bytes");
+    cluster.await_content("app/upload", "bytes");
+    cluster.assert_prints(0, &["status", "--json"], 1, &["cuts-failed", "app/busy.db"]);
+    owner
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn the_fallback_ends_before_an_overwritten_file_is_sent() {
+    if lacks(&["sqlite3"]) {
+        return;
+    }
+    let cluster = Cluster::start(3);
+    let owner = fall_back(&cluster);
+    cluster.write(0, "app/upload", "other");
+    cluster.assert_prints(0, &["flush"], 1, &["cuts of a service keep failing"]);
+    cluster.assert_prints(0, &["status"], 1, &["is not being replicated: its last cut is"]);
+    cluster.assert_prints(1, &["get", "app/upload"], 0, &["bytes"]);
+    fs::remove_file(cluster.root().join("sql")).unwrap();
+    cluster.await_content("app/upload", "other");
+    stop(owner);
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_service_whose_pauses_are_too_short_stays_at_its_last_cut_and_still_moves() {
+    let cluster = Cluster::start(3);
+    fs::create_dir(cluster.path(0, "app")).unwrap();
+    cluster.write(0, "app/table", "first");
+    cluster.await_converged();
+    // The table changes all the time, and no host copies it within a millisecond.
+    let service = r#"cd "$F/app"; head -c 30M /dev/zero | tr \\0 x >>table; while sleep 0.01; do printf other 1<>table; done"#;
+    let first = own(&cluster, 0, "--ttl 60 --max-pause 1ms", service);
+    await_service(&cluster, "node1", &[]);
+    let second = own(&cluster, 1, PATIENT, "exec sleep 600");
+    await_service(&cluster, "node1", &["node2"]);
+    cluster.await_that("the problem", |it| {
+        it.pickbox(0, &["status", "--json"]).0.contains("cuts-failed")
+    });
+    cluster.assert_prints(0, &["flush"], 1, &["cuts of a service keep failing"]);
+    assert!(cluster.read(1, "app/table").unwrap().starts_with(b"first"));
+    cluster.assert_prints(0, &["service", "move", "app", "node2"], 0, &[]);
+    let table = cluster.read(1, "app/table").unwrap();
+    assert!(table.starts_with(b"otherx") && table.len() > 30 << 20);
+    stop(first);
+    stop(second);
+}
+
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn cuts_that_keep_failing_give_way_to_single_files_with_a_problem() {
@@ -139,19 +200,7 @@ fn cuts_that_keep_failing_give_way_to_single_files_with_a_problem() {
         return;
     }
     let cluster = Cluster::start(3);
-    // A transaction without a journal on the disk that has begun to write.
-    let sql = "PRAGMA journal_mode=MEMORY; PRAGMA cache_size=1; CREATE TABLE t(x); BEGIN; INSERT INTO t VALUES (randomblob(900000));\n.once begun\nSELECT 1;\n";
-    fs::write(cluster.root().join("sql"), sql).unwrap();
-    let owner = own(
-        &cluster,
-        0,
-        PATIENT,
-        r#"(cat sql; while [ -e sql ]; do sleep 0.1; done) | sqlite3 "$F/app/busy.db"; exec sleep 600"#,
-    );
-    await_file(&cluster, "begun");
-    cluster.write(0, "app/upload", "bytes");
-    cluster.await_content("app/upload", "bytes");
-    cluster.assert_prints(0, &["status", "--json"], 1, &["cuts-failed", "app/busy.db"]);
+    let owner = fall_back(&cluster);
     fs::remove_file(cluster.root().join("sql")).unwrap();
     cluster.await_that("the rollback", |it| it.pickbox(0, &["flush"]).1 == Some(0));
     stop(owner);

@@ -1,6 +1,7 @@
 //! A service that fails over: `docs/reference/failover.md`.
 
 mod cuts;
+mod late_writes;
 mod orders;
 mod pausing;
 pub(crate) mod pinned;

@@ -2,4 +2,4 @@
 
 mod busy_files;
 mod chunks;
-mod rot;
+pub(crate) mod rot;

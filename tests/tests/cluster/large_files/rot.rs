@@ -51,7 +51,7 @@ fn await_rest(cluster: &Cluster) {
     cluster.await_flushed();
 }
 
-fn drop_from_cache(path: &Path) {
+pub(crate) fn drop_from_cache(path: &Path) {
     let file = File::open(path).unwrap();
     file.sync_all().unwrap();
     fadvise(&file, 0, None, Advice::DontNeed).unwrap();

@@ -61,8 +61,8 @@ pub(super) struct AddService {
     #[argh(switch)]
     no_cuts: bool,
 
-    /// how long the service may be paused for a cut, a consistent copy of its changed files (default 1s). A pause also
-    /// ends before --ttl is over
+    /// how long the service may be paused for a cut, a consistent copy of its changed files (default 1s, and up to 10s
+    /// if cuts keep failing). A pause also ends before --ttl is over
     #[argh(option, arg_name = "duration", from_str_fn(max_pause::parse))]
     max_pause: Option<Duration>,
 

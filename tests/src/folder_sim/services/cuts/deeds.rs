@@ -1,6 +1,7 @@
 //! What stores do to their files. The paths are few, so each deed meets the results of the others.
 
-use pickbox_store::cuts::{OpenInode, WriteAccess};
+use pickbox_store::cuts::WriteAccess;
+use pickbox_store::cuts::open::{IoMode, OpenFile, OpenFiles, add_open};
 use pickbox_store::folder::Kind;
 use pickbox_store::folder::simulated::FileSystem;
 use pickbox_store::folder::simulated::user::Open;
@@ -18,6 +19,7 @@ const OPEN_MAX: usize = 4;
 const LARGE_BYTES: usize = 66_000;
 /// A file of this size is too large for the log.
 const OFFERED_BYTES: usize = 33_000;
+const DIRECT: OpenFile = OpenFile { access: WriteAccess::Writes, io: IoMode::Direct };
 
 #[derive(Clone, Copy)]
 pub(super) struct Deed {
@@ -33,11 +35,14 @@ const fn deed(kind: &'static str, weight: usize, run: fn(&mut Store) -> Result<(
 pub(super) const SPOIL_UPLOAD: Deed =
     deed("store: the last upload is changed", 1, Store::spoil_upload);
 pub(super) const BURST: Deed = deed("store: a burst of files", 0, Store::burst);
+pub(super) const LAND: Deed = deed("store: a queued write lands", 0, Store::land);
 
-pub(super) const DEEDS: [Deed; 22] = [
-    deed("store: a file is opened", 2, |it| it.open(WriteAccess::Writes)),
-    deed("store: a log is opened", 2, |it| it.open(WriteAccess::Appends)),
-    deed("store: a file is mapped", 2, |it| it.open(WriteAccess::Maps)),
+pub(super) const DEEDS: [Deed; 25] = [
+    deed("store: a file is opened", 2, |it| it.open(WriteAccess::Writes.into())),
+    deed("store: a log is opened", 2, |it| it.open(WriteAccess::Appends.into())),
+    deed("store: a file is mapped", 2, |it| it.open(WriteAccess::Maps.into())),
+    deed("store: a file is opened for direct writes", 3, |it| it.open(DIRECT)),
+    deed("store: a write is queued", 8, Store::submit),
     deed("store: a write in place", 8, |it| it.write(WriteAccess::Writes)),
     deed("store: an append", 8, |it| it.write(WriteAccess::Appends)),
     deed("store: a write to a mapping", 8, |it| it.write(WriteAccess::Maps)),
@@ -57,6 +62,7 @@ pub(super) const DEEDS: [Deed; 22] = [
     deed("store: a move out of the folder, or back", 2, Store::move_across),
     SPOIL_UPLOAD,
     BURST,
+    LAND,
 ];
 
 pub(super) fn draw(random: &mut Random) -> Option<Deed> {
@@ -65,9 +71,25 @@ pub(super) fn draw(random: &mut Random) -> Option<Deed> {
 }
 
 #[derive(Debug)]
-struct OpenFile {
+struct Descriptor {
     file: Open,
-    access: WriteAccess,
+    mode: OpenFile,
+    /// A direct write that has not landed, and its offset.
+    queued: Option<(Vec<u8>, u64)>,
+}
+
+impl Descriptor {
+    fn land(&mut self) -> Result<()> {
+        let (bytes, offset) = self.queued.take().ok_or(Errno::NOENT)?;
+        self.file.land(&bytes, offset)
+    }
+}
+
+/// A queued write keeps its file open.
+impl Drop for Descriptor {
+    fn drop(&mut self) {
+        let _ = self.land();
+    }
 }
 
 /// The files of one run of the service.
@@ -75,7 +97,7 @@ struct OpenFile {
 pub(super) struct Store {
     fs: FileSystem,
     random: Random,
-    open: Vec<OpenFile>,
+    open: Vec<Descriptor>,
     last_upload: Option<String>,
     /// Counts the deeds that may have given a file a further name in the directory.
     pub(super) links: u64,
@@ -96,13 +118,33 @@ impl Store {
     }
 
     /// Each open file once, with its widest access.
-    pub(super) fn open_inodes(&self) -> Vec<OpenInode> {
-        let inode =
-            |it: &OpenFile| Some(OpenInode { ino: it.file.stat().ok()?.ino, access: it.access });
-        let mut all: Vec<_> = self.open.iter().filter_map(inode).collect();
-        all.sort_by_key(|it| (it.ino, std::cmp::Reverse(it.access)));
-        all.dedup_by_key(|it| it.ino);
+    pub(super) fn open_files(&self) -> OpenFiles {
+        let mut all = OpenFiles::new();
+        for it in &self.open {
+            it.file.stat().iter().for_each(|stat| add_open(&mut all, stat.ino, it.mode));
+        }
         all
+    }
+
+    /// How many names the file with the queued write has, if there is one.
+    pub(super) fn names_of_queued(&self) -> Option<u32> {
+        Some(self.open.iter().find(|it| it.queued.is_some())?.file.stat().ok()?.nlink)
+    }
+
+    /// One write is queued at a time. Of several, a cut could have any, which the timeline does not list.
+    fn submit(&mut self) -> Result<()> {
+        let (text, place) = (self.text(0), self.random.next());
+        if self.names_of_queued().is_some() {
+            return Err(Errno::AGAIN);
+        }
+        let direct = self.open.iter_mut().find(|it| it.mode == DIRECT).ok_or(Errno::BADF)?;
+        direct.file.submit()?;
+        direct.queued = Some((text, place % direct.file.stat()?.size.saturating_sub(16).max(1)));
+        Ok(())
+    }
+
+    pub(super) fn land(&mut self) -> Result<()> {
+        self.open.iter_mut().find(|it| it.queued.is_some()).ok_or(Errno::NOENT)?.land()
     }
 
     /// A unique text of at least this length.
@@ -154,20 +196,20 @@ impl Store {
         if is_linked && !self.are_links_sent { Err(Errno::MLINK) } else { Ok(&self.fs) }
     }
 
-    fn open(&mut self, access: WriteAccess) -> Result<()> {
+    fn open(&mut self, mode: OpenFile) -> Result<()> {
         let path = self.any_path();
-        self.open_at(&path, access)
+        self.open_at(&path, mode)
     }
 
-    fn open_at(&mut self, path: &str, access: WriteAccess) -> Result<()> {
+    fn open_at(&mut self, path: &str, mode: OpenFile) -> Result<()> {
         let file = self.changing(path)?.open(path)?;
         if file.stat()?.size == 0 {
             file.append(&self.any_text())?;
-        } else if access == WriteAccess::Maps {
+        } else if mode.access == WriteAccess::Maps {
             // The first write to a new mapping changes the times, also if the file is not synced.
             file.store(&self.text(0), 0)?;
         }
-        self.open.insert(0, OpenFile { file, access });
+        self.open.insert(0, Descriptor { file, mode, queued: None });
         self.open.truncate(OPEN_MAX);
         Ok(())
     }
@@ -177,7 +219,7 @@ impl Store {
     }
 
     fn opened_for(&self, access: WriteAccess) -> Result<&Open> {
-        self.open.iter().find(|it| it.access == access).map(|it| &it.file).ok_or(Errno::BADF)
+        self.open.iter().find(|it| it.mode == access.into()).map(|it| &it.file).ok_or(Errno::BADF)
     }
 
     fn write(&mut self, access: WriteAccess) -> Result<()> {
@@ -205,7 +247,7 @@ impl Store {
         // The first rotations lack these.
         let _ = self.fs.rename(&first, &second);
         let _ = self.fs.rename(&log, &first);
-        self.open_at(&log, WriteAccess::Appends)
+        self.open_at(&log, WriteAccess::Appends.into())
     }
 
     fn replace_manifest(&mut self) -> Result<()> {

@@ -1,8 +1,8 @@
 //! The promise of cuts: the log, and so each takeover, has a state that the writer's directory really had. That state
 //! never goes back, and is no older than the last flush.
 //!
-//! The promise also holds between two turns. It lapses only if the record says that the cuts of a turn have stopped, and a
-//! fault must explain that.
+//! The promise also holds between two turns. It lapses only if cuts are turned off for a service that a fault has kept from
+//! being paused since early in its turn. The service has no SQLite database, so it may never fall back to single files.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
@@ -29,12 +29,13 @@ const FLUSH: &str = "judged: a flush under cuts";
 const TAKEOVER: &str = "judged: a takeover finds a cut";
 const LOSSY_TAKEOVER: &str = "judged: that cut is not the last state";
 const STOPPED: &str = "excused: cuts are turned off";
-const FAILED: &str = "excused: cuts keep failing";
-pub(super) const KINDS: [&str; 7] = [CUT, PARTS, FLUSH, TAKEOVER, LOSSY_TAKEOVER, STOPPED, FAILED];
+pub(super) const KINDS: [&str; 6] = [CUT, PARTS, FLUSH, TAKEOVER, LOSSY_TAKEOVER, STOPPED];
 
 const FLUSH_TIMEOUT_MS: u64 = 20_000;
 /// For so long, a fault explains that cuts stop. A partition can delay the report.
 const AFTERMATH: Duration = Duration::from_mins(1);
+/// A turn that has had cuts for so long keeps them, even if its daemon restarts.
+const ESTABLISHED: Duration = Duration::from_mins(2);
 
 struct OpenFlush {
     at: usize,
@@ -55,6 +56,8 @@ pub(in crate::folder_sim::services) struct CutJudge {
     is_promised: bool,
     /// The turn that had cuts after the last entry.
     cut_turn: Option<Index>,
+    /// Since when.
+    cutting_since: Time,
     /// The number of the state at each length of the log that the promise covers.
     moments: BTreeMap<usize, usize>,
     flush: Option<OpenFlush>,
@@ -123,15 +126,15 @@ impl CutJudge {
         let cut_turn = record.and_then(ServiceRecord::cut_turn).map(|it| it.token);
         let former = std::mem::replace(&mut self.cut_turn, cut_turn);
         let same = record.and_then(ServiceRecord::unsent).filter(|it| Some(it.token) == former);
-        let kind = match same.map(|it| it.cuts) {
+        if former != cut_turn && cut_turn.is_some() {
+            self.cutting_since = world.now();
+        }
+        let is_excused = world.now() <= self.explained_until.min(self.cutting_since + ESTABLISHED);
+        match same.map(|it| it.cuts) {
             None | Some(CutMode::On) => return Ok(()),
-            Some(_) if world.now() > self.explained_until => {
-                return Err(format!("cuts stop without a fault: {same:?}"));
-            }
-            Some(CutMode::Off) => STOPPED,
-            Some(CutMode::Failed) => FAILED,
-        };
-        world.report.tally.note(kind);
+            Some(CutMode::Off) if is_excused => world.report.tally.note(STOPPED),
+            Some(_) => return Err(format!("cuts stop without an excuse: {same:?}")),
+        }
         self.lapse();
         Ok(())
     }

@@ -4,7 +4,10 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use pickbox_store::cuts::{OpenInode, PAUSE_MAX_MS_DEFAULT, PauseAnswer, PauseMessage, PauseStep};
+use pickbox_store::cuts::open::{OpenFiles, PauseReport};
+use pickbox_store::cuts::{
+    OpenInode, PAUSE_MAX_MS_DEFAULT, PAUSE_MAX_MS_ENDED, PauseAnswer, PauseStep,
+};
 use pickbox_store::files::Index;
 use pickbox_store::requests::{Answer, Freshness, Query};
 use pickbox_supervisor::machine::Time;
@@ -30,10 +33,18 @@ pub(in crate::folder_sim::services) enum PauseFault {
     Disconnects,
 }
 
+/// What the main thread of the supervisor knows of the service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::folder_sim::services) enum Processes {
+    NotStarted,
+    Running,
+    Ended,
+}
+
 /// The processes of the service, as the kernel shows and stops them.
 #[derive(Debug, Default)]
 pub(in crate::folder_sim::services) struct Freezer {
-    pub(super) open: Vec<OpenInode>,
+    pub(super) open: OpenFiles,
     /// The latest end of the present pause.
     until: Option<Time>,
     /// It also ends after so many calls of the daemon.
@@ -80,6 +91,7 @@ pub(in crate::folder_sim::services) struct Pauser {
     random: RefCell<Random>,
     is_answered: Cell<bool>,
     has_ended: Cell<bool>,
+    processes: Cell<Processes>,
 }
 
 impl Pauser {
@@ -90,6 +102,7 @@ impl Pauser {
             random: RefCell::new(Random::new(system.now().subsec_micros().into())),
             is_answered: Cell::new(false),
             has_ended: Cell::new(false),
+            processes: Cell::new(Processes::NotStarted),
         });
         system.spawn(pauser.clone().run());
         pauser
@@ -104,11 +117,30 @@ impl Pauser {
         self.has_ended.set(true);
     }
 
+    pub(in crate::folder_sim::services) fn note(&self, processes: Processes) {
+        self.processes.set(processes);
+    }
+
+    /// A service that has ended needs no pause. But cuts are not turned on just for its last flush.
+    async fn is_able(&self) -> bool {
+        let has_cuts = async || {
+            self.system.record().await.ok().flatten().is_some_and(|it| it.cut_turn().is_some())
+        };
+        self.system.pause_fault.get() != Some(PauseFault::Unable)
+            || self.processes.get() == Processes::Ended && has_cuts().await
+    }
+
     async fn run(self: Rc<Self>) {
         while !self.has_ended.get() {
-            let is_able = self.system.pause_fault.get() != Some(PauseFault::Unable);
-            let ready = PauseStep::Ready { open: self.open(), pause_max_ms: PAUSE_MAX_MS_DEFAULT };
-            let answer = self.send(if is_able { ready } else { PauseStep::Unable }).await;
+            let is_able = self.is_able().await;
+            let pause_max_ms = match self.processes.get() {
+                Processes::Ended => PAUSE_MAX_MS_ENDED,
+                Processes::NotStarted | Processes::Running => PAUSE_MAX_MS_DEFAULT,
+            };
+            let step = |open| {
+                if is_able { PauseStep::Ready { open, pause_max_ms } } else { PauseStep::Unable }
+            };
+            let answer = self.send(step).await;
             self.is_answered.set(self.is_answered.get() || answer.is_some());
             match answer {
                 Some(PauseAnswer::Pause(number)) if !self.has_ended.get() => {
@@ -122,23 +154,28 @@ impl Pauser {
 
     async fn pause(&self, number: u64) {
         let (system, began) = (&self.system, self.system.now());
-        let mut is_whole = false;
-        if !self.suffers(PauseFault::RunsOut, 200) {
+        let (mut is_whole, processes) = (false, self.processes.get());
+        let paused = |open| PauseStep::Paused { number, open };
+        if processes == Processes::Ended {
+            is_whole = self.send(paused).await == Some(PauseAnswer::Run)
+                && self.processes.get() == processes;
+        } else if !self.suffers(PauseFault::RunsOut, 200) {
             let runs_out = self.suffers(PauseFault::RunsOut, 800);
             let calls = if runs_out { self.random.borrow_mut().below(40) } else { usize::MAX };
             lock(&system.freezer).freeze(began + PAUSE_MAX, calls);
             log::debug!("pause {number} begins, with {:?}", self.open());
-            let answer = self.send(PauseStep::Paused { number, open: self.open() }).await;
+            let answer = self.send(paused).await;
             is_whole = lock(&system.freezer).thaw() && answer == Some(PauseAnswer::Run);
         }
         let length = system.now().saturating_sub(began).min(PAUSE_MAX);
-        let pause_us = u64::try_from(length.as_micros()).unwrap_or(u64::MAX);
+        let pause_us = u64::try_from(length.as_micros()).unwrap_or(u64::MAX).max(1);
+        let pause_us = if processes == Processes::Running { pause_us } else { 0 };
         let resumed = PauseStep::Resumed { number, pause_us, is_whole };
         system.say(format!("{resumed:?}"));
-        self.send(resumed).await;
+        self.send(|_| resumed).await;
     }
 
-    fn open(&self) -> Vec<OpenInode> {
+    fn open(&self) -> OpenFiles {
         lock(&self.system.freezer).open.clone()
     }
 
@@ -146,9 +183,9 @@ impl Pauser {
         self.system.pause_fault.get() == Some(fault) && self.random.borrow_mut().per_mille(chance)
     }
 
-    async fn send(&self, step: PauseStep) -> Option<PauseAnswer> {
+    async fn send(&self, step: impl FnOnce(Vec<OpenInode>) -> PauseStep) -> Option<PauseAnswer> {
         let query =
-            Query::PauseService(PauseMessage { directory: directory(), token: self.token, step });
+            Query::PauseService(PauseReport::new((directory(), self.token), &self.open(), step));
         if self.suffers(PauseFault::Disconnects, 300) {
             if self.random.borrow_mut().per_mille(500) {
                 drop(self.system.send(query, Freshness::Local));

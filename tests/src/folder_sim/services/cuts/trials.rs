@@ -1,25 +1,33 @@
-//! What is asked of a service with cuts: flushes and snapshots at any time, and idleness and restores between episodes.
+//! What is asked of a service with cuts: flushes and snapshots at any time, and idleness, restores and a long
+//! time without cuts between episodes.
 
 use std::time::Duration;
 
+use pickbox_store::agreed::level::Level;
+use pickbox_store::cuts::STALE_CUT_MS;
 use pickbox_store::files::FileQuery;
 use pickbox_store::past::PastQuery;
-use pickbox_store::requests::Query;
+use pickbox_store::requests::{Query, Scope};
 use pickbox_store::services::{ServiceAction, ServiceRecord};
 use pickbox_store::snapshots::SnapshotChange;
-use pickbox_supervisor::machine::Time;
+use pickbox_supervisor::machine::{Time, WRITER_PATIENCE};
 
 use super::judge::CutJudge;
+use super::pauses::PauseFault;
 use super::state::DirectoryState;
 use crate::folder_sim::people::lock;
 use crate::folder_sim::replicated_log::{index_at, length_at};
+use crate::folder_sim::services::incidents::{Target, crash_host};
 use crate::folder_sim::services::site::Site;
 use crate::folder_sim::services::{RECOVERY, directory};
 
 const IDLE: &str = "judged: an idle service is not paused";
 const RESTORE: &str = "judged: a restore gives a cut";
 const SNAPSHOT: &str = "judged: that cut is a snapshot's";
-pub(super) const KINDS: [&str; 3] = [IDLE, RESTORE, SNAPSHOT];
+const STALLED_MOVE: &str = "judged: a service that cannot be paused is moved";
+const STALE: &str = "judged: a takeover on a stale cut waits for the admin";
+const LATE_CUTS: &str = "cuts: they begin beside unsent files, and the daemon restarts";
+pub(super) const KINDS: [&str; 6] = [IDLE, RESTORE, SNAPSHOT, STALLED_MOVE, STALE, LATE_CUTS];
 
 /// An idle service must soon go without a pause for so long.
 const UNPAUSED: Duration = Duration::from_secs(12);
@@ -48,14 +56,38 @@ impl Site<'_> {
         Ok(())
     }
 
+    /// Sometimes the service cannot be paused at first. Its cuts then begin on a paused host, whose daemon restarts before
+    /// the first one. That cut must have the files that were never sent.
+    pub(in crate::folder_sim::services) fn begin_without_cuts(&mut self) -> Result<(), String> {
+        let has_cuts = self.cuts.is_some() && self.world.log.state().level() >= Level::SERVICES;
+        if !has_cuts || !self.world.random.per_mille(150) {
+            return Ok(());
+        }
+        self.managers.iter_mut().for_each(|it| it.pause_fault = Some(PauseFault::Unable));
+        self.expect("the service runs without cuts", RECOVERY, |it| it.program.is_some())?;
+        let at = self.ledger.host;
+        (self.paused, self.attended_from) = (Some(at), Time::MAX);
+        self.world.ask(at, Query::SetPause(Scope::Here, Some("maintenance".to_owned())))?;
+        // A start reads the recent files anyway.
+        let until = self.world.now() + 2 * RECOVERY;
+        self.expect("time passes", 3 * RECOVERY, |it| it.world.now() > until)?;
+        self.managers[at].pause_fault = None;
+        self.idle(10)?;
+        if self.world.service_record().and_then(ServiceRecord::cut_turn).is_some() {
+            self.world.report.tally.note(LATE_CUTS);
+        }
+        self.world.hosts[at].stop()
+    }
+
     /// Sometimes holds a trial. The service runs, and no fault is left.
     pub(in crate::folder_sim::services) fn try_cuts(&mut self) -> Result<(), String> {
         if !self.cuts.as_ref().is_some_and(CutJudge::is_cutting) {
             return Ok(());
         }
-        match self.world.random.below(5) {
-            0 => self.fall_idle(),
-            1 => self.restore(),
+        match self.world.random.below(15) {
+            0..3 => self.fall_idle(),
+            3..6 => self.restore(),
+            6 if self.managers.len() > 2 => self.stall(),
             _ => Ok(()),
         }
     }
@@ -84,6 +116,40 @@ impl Site<'_> {
         self.world.report.tally.note(IDLE);
         self.program.iter_mut().for_each(|it| it.is_idle = false);
         Ok(())
+    }
+
+    /// The service can no longer be paused. A move still takes all its data, and a takeover in the end needs the admin.
+    fn stall(&mut self) -> Result<(), String> {
+        let (at, since) = (self.ledger.host, self.world.now());
+        self.expect("the cuts are established", 2 * RECOVERY, |it| {
+            it.world.now() > since + RECOVERY
+        })?;
+        self.world.tell_timed("the service can no longer be paused");
+        self.managers[at].pause_fault = Some(PauseFault::Unable);
+        if self.world.random.per_mille(500) {
+            self.idle(30)?;
+            let to = (at + 1) % self.managers.len();
+            self.order(ServiceAction::Move(self.world.hosts[to].name()))?;
+            self.expect("the stalled service moves", 2 * RECOVERY, |it| it.runs_on() == Some(to))?;
+            self.world.report.tally.note(STALLED_MOVE);
+            return self.recover();
+        }
+        self.expect("the cut is stale", Duration::from_millis(STALE_CUT_MS) + RECOVERY, |it| {
+            it.world.service_record().and_then(ServiceRecord::stale_turn).is_some()
+        })?;
+        crash_host(self, Target { at, is_alone: false })?;
+        self.managers[at].boot_at(Time::MAX);
+        let until = self.world.now() + WRITER_PATIENCE + 2 * self.ttl;
+        self.expect("time passes", 2 * RECOVERY, |it| {
+            it.program.is_some() || it.world.now() > until
+        })?;
+        if self.program.is_some() {
+            return Err("a standby has taken over on a stale cut".to_owned());
+        }
+        self.order(ServiceAction::Start)?;
+        self.expect("the admin starts the service", RECOVERY, |it| it.program.is_some())?;
+        self.world.report.tally.note(STALE);
+        self.recover()
     }
 
     /// Stops the service, returns its directory to a snapshot or to any index, and starts it on that.

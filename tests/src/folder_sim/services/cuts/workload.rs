@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use pickbox_store::folder::simulated::{Call, FileSystem};
 
-use super::deeds::{self, BURST, Deed, SPOIL_UPLOAD, Store};
+use super::deeds::{self, BURST, Deed, LAND, SPOIL_UPLOAD, Store};
 use super::judge::CutJudge;
 use super::pauses::Freezer;
 use super::timeline::Timeline;
@@ -20,6 +20,8 @@ pub(in crate::folder_sim::services) const STORE: &str = "store";
 const DEEDS_MAX: usize = 6;
 /// The most races with the daemon after a step. Each causes more calls, so they need a limit.
 const RACES_MAX: usize = 3;
+/// The most steps for which a write stays queued. A step takes at most half a second.
+const QUEUED_STEPS_MAX: usize = 40;
 
 #[derive(Debug)]
 pub(in crate::folder_sim) struct Workload {
@@ -34,6 +36,8 @@ pub(in crate::folder_sim) struct Workload {
     pauses: u64,
     /// The number of the last state that may have a new hard link.
     linked_at: usize,
+    /// For how many more steps a queued write may wait.
+    queued_steps: usize,
 }
 
 impl Workload {
@@ -55,6 +59,7 @@ impl Workload {
             races_left: 0,
             pauses: 0,
             linked_at: lock(&judge.timeline).now(),
+            queued_steps: 0,
         }));
         lock(&world.hosts[at].between).workload = Arc::downgrade(&workload);
         workload
@@ -70,7 +75,28 @@ impl Workload {
         }
     }
 
+    /// The disk works even while the service is idle or paused.
+    pub(in crate::folder_sim::services) fn run_disk(&mut self, tally: &mut Tally) {
+        if self.store.names_of_queued().is_none() {
+            self.queued_steps = self.random.below(QUEUED_STEPS_MAX);
+        } else if self.queued_steps > 0 {
+            self.queued_steps -= 1;
+        } else if self.may_land() {
+            self.perform(LAND, tally);
+        }
+    }
+
+    /// A pause reads each name of a file by itself, so they would differ.
+    fn may_land(&self) -> bool {
+        self.store
+            .names_of_queued()
+            .is_some_and(|names| names <= 1 || !lock(&self.freezer).is_frozen())
+    }
+
     pub(in crate::folder_sim) fn before_call(&mut self, call: &Call, tally: &mut Tally) {
+        if call.path.starts_with(TOP) && self.may_land() && self.random.per_mille(5) {
+            self.perform(LAND, tally);
+        }
         let pauses = {
             let mut freezer = lock(&self.freezer);
             freezer.note_call();
@@ -129,13 +155,17 @@ impl Workload {
         let mut timeline = lock(&self.timeline);
         timeline.note(&self.fs);
         lock(&self.written).finished.extend(timeline.present().contents());
-        lock(&self.freezer).open = self.store.open_inodes();
+        lock(&self.freezer).open = self.store.open_files();
     }
 }
 
 impl Drop for Workload {
     fn drop(&mut self) {
-        lock(&self.timeline).compare(&self.fs);
+        self.before_change();
+        // The end of a process waits for its queued writes.
+        if self.store.land().is_ok() {
+            self.after_change();
+        }
         lock(&self.freezer).open.clear();
     }
 }

@@ -1,0 +1,179 @@
+//! What happens when the cuts of a service keep failing.
+//!
+//! Single files mix moments. That is sound only for one SQLite database beside files that are never overwritten, because
+//! no row then lacks its file. Such a service *falls back* to single files, until it does anything else. Any other one
+//! *stalls*: the log stays at its last cut, and the attempts go on.
+
+use super::service::{ServiceCuts, Trouble};
+use crate::cuts::{CutTrouble, STALE_CUT_MS};
+use crate::engine::fatal::Fatal;
+use crate::engine::outbound::transfers::content_of;
+use crate::engine::state::Engine;
+use crate::folder::Kind;
+use crate::name::RelPath;
+use crate::placed::LocalId;
+use crate::record::{Body, Record};
+use crate::requests::Query;
+use crate::services::{HostTrouble, ServiceAction, ServiceChange};
+
+/// The pause before a report about a stale cut is repeated.
+const REPORT_AGAIN_MS: u64 = 2_000;
+
+impl Engine {
+    /// Cuts keep failing. The last attempt would have satisfied the flushes up to this number.
+    pub(super) fn fall_back_or_stall(
+        &mut self,
+        service: &mut ServiceCuts,
+        trouble: Trouble,
+        covers: u64,
+    ) -> Result<(), Fatal> {
+        let (directory, kind) = (service.directory.clone(), trouble.kind);
+        if let Some(database) = self.sole_database(service)? {
+            log::warn!("event=cuts_given_up directory=\"{directory}\" reason={kind:?}");
+            service.switch.fall_back(service.pace.fall_back(self.clock.now_ms), database);
+        } else {
+            if service.trouble.as_ref().is_none_or(|it| it.kind != kind) {
+                log::warn!("event=cuts_stalled directory=\"{directory}\" reason={kind:?}");
+            }
+            // Nothing limits the pause of a service that has ended, so its flush is worth further attempts.
+            if (kind == CutTrouble::Unreadable || !service.has_ended())
+                && let Some(directory) = self.cuts.directory_of(&directory)
+            {
+                directory.refuse_flushes(covers, kind);
+            }
+        }
+        (service.trouble, service.is_current) = (Some(trouble), false);
+        Ok(())
+    }
+
+    /// The only file that the service overwrites, if that is an SQLite database.
+    fn sole_database(&self, service: &ServiceCuts) -> Result<Option<RelPath>, Fatal> {
+        let changed = service.draft.present().filter(|(_, it)| it.seen.stat.kind == Kind::File);
+        let changed: Vec<_> = changed.filter(|(_, it)| it.has_new_bytes()).collect();
+        let Some((database, _)) = changed.iter().find(|(path, _)| self.is_sqlite_file(path)) else {
+            return Ok(None);
+        };
+        for (path, _) in changed.iter().filter(|(path, _)| path != database) {
+            if content_of(self.logged_at(path)?.as_ref()).is_some() || self.is_sqlite_file(path) {
+                return Ok(None);
+            }
+        }
+        Ok(self.open_beside(service, database)?.is_none().then(|| (*database).clone()))
+    }
+
+    fn is_sqlite_file(&self, path: &RelPath) -> bool {
+        let Some((parent, name)) = path.split() else { return false };
+        let file = self.disk.folder.dir(&parent).and_then(|dir| dir.open_read(&name));
+        file.is_ok_and(|it| it.database_header().is_some())
+    }
+
+    /// A file of the log beside the database that is open for writing. Its writes would be sent late, or not be noticed.
+    fn open_beside(
+        &self,
+        service: &ServiceCuts,
+        database: &RelPath,
+    ) -> Result<Option<RelPath>, Fatal> {
+        let written = self.sightings.open_for_writing.iter();
+        let mut paths: Vec<_> =
+            written.filter(|it| it.is_within(&service.directory)).cloned().collect();
+        for ino in service.supervisor.open.keys() {
+            paths.extend(self.rows_of_inode(service, *ino)?.into_iter().map(|(_, path)| path));
+        }
+        for path in paths.into_iter().filter(|it| it != database) {
+            // A lock file stays empty.
+            let is_empty = self.disk.folder.look(&path).is_surely(|it| it.size == 0);
+            if !is_empty && content_of(self.logged_at(&path)?.as_ref()).is_some() {
+                return Ok(Some(path));
+            }
+        }
+        Ok(None)
+    }
+
+    /// A file beside the database whose version in the log is about to be replaced, or that is a further database.
+    fn overwritten_beside(
+        &mut self,
+        service: &ServiceCuts,
+        database: &RelPath,
+    ) -> Result<Option<RelPath>, Fatal> {
+        for id in self.pending.ids().chain(self.contents.snapshots.ended()).collect::<Vec<_>>() {
+            let Some((row, path)) = self.row(id)?.zip(self.path_of_row(id)?) else { continue };
+            let Some(seen) = row.seen.filter(|it| it.stat.kind == Kind::File) else { continue };
+            if !path.is_within(&service.directory) || path == *database {
+                continue;
+            }
+            let is_overwritten = match (self.logged_at(&path)?, seen.body) {
+                (Some(Record { body: logged @ Body::File { .. }, .. }), Some(body)) => {
+                    logged != body
+                }
+                (Some(Record { body: Body::File { .. }, attributes, .. }), None) => {
+                    attributes.mtime != seen.stat.mtime
+                }
+                _ => false,
+            };
+            if is_overwritten || self.is_database(Some(id))? {
+                return Ok(Some(path));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Ends the fallback of a service that does more than single files can carry.
+    pub(super) fn review_fallback(&mut self, service: &mut ServiceCuts) -> Result<(), Fatal> {
+        let Some(database) = service.switch.fallback_database(self.clock.now_ms) else {
+            return Ok(());
+        };
+        let overwritten = self.overwritten_beside(service, database)?;
+        if let Some(path) = overwritten.or(self.open_beside(service, database)?) {
+            log::warn!("event=fallback_ended directory=\"{}\" path=\"{path}\"", service.directory);
+            service.switch.end_fallback();
+        }
+        Ok(())
+    }
+
+    /// Decides which directories send no single files, because they are about to get cuts again. It runs before each draft.
+    pub(in crate::engine) fn review_single_files(&mut self) -> Result<(), Fatal> {
+        self.cuts.returning.clear();
+        let without =
+            self.cuts.services.keys().filter(|it| !self.cuts.directories.contains_key(*it));
+        for directory in without.cloned().collect::<Vec<_>>() {
+            self.with_service(&directory, |engine, service| {
+                engine.review_fallback(service)?;
+                if engine.is_returning_to_cuts(service) {
+                    engine.cuts.returning.push(service.directory.clone());
+                }
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Whether a queued row is in such a directory.
+    pub(in crate::engine) fn waits_for_cuts(&self, id: LocalId) -> Result<bool, Fatal> {
+        let returning = &self.cuts.returning;
+        Ok(!returning.is_empty()
+            && self
+                .path_of_row(id)?
+                .is_some_and(|path| returning.iter().any(|it| path.is_within(it))))
+    }
+
+    /// Keeps the log's word on whether the last cut is too old for a takeover, since the standbys cannot ask a dead host.
+    pub(super) fn report_stale_cut(&mut self, service: &mut ServiceCuts) -> Result<(), Fatal> {
+        let now_ms = self.clock.now_ms;
+        let Some(record) = self.index.services().at(&service.directory) else { return Ok(()) };
+        let Some(turn) = record.cut_turn() else { return Ok(()) };
+        let is_stale = service.pace.keeps_failing()
+            && service.draft.since_ms.is_some_and(|since_ms| now_ms >= since_ms + STALE_CUT_MS);
+        let trouble = match record.stale_turn() {
+            _ if now_ms < service.report_ms || !record.hosts.contains_key(&turn.node) => {
+                return Ok(());
+            }
+            None if is_stale => Some(HostTrouble::LeftBehind),
+            Some(_) if service.is_current => None,
+            _ => return Ok(()),
+        };
+        service.report_ms = now_ms + REPORT_AGAIN_MS;
+        let (directory, action) =
+            (service.directory.clone(), ServiceAction::Stand { name: None, trouble });
+        self.ask_as_client(Query::ChangeService(ServiceChange { directory, action })).map(drop)
+    }
+}

@@ -1,0 +1,68 @@
+//! How long a supervisor lets a pause last.
+
+use super::PAUSE_MAX_MS_DEFAULT;
+
+/// The limit for a service whose cuts need more than the default. Its lock may allow less.
+pub const LONG_PAUSE_MS: u64 = 10_000;
+/// So many pauses in a row have to use up the default first.
+const OVERRUNS_MAX: u32 = 2;
+
+/// The limit for the pauses of one turn.
+///
+/// A rare long pause is better than standbys without data. But a limit that the admin has set is never exceeded.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PauseLimit {
+    fixed_ms: Option<u64>,
+    overruns: u32,
+}
+
+impl PauseLimit {
+    /// `fixed_ms` is the value of `--max-pause`, if that was passed.
+    #[must_use]
+    pub fn new(fixed_ms: Option<u64>) -> Self {
+        Self { fixed_ms, overruns: 0 }
+    }
+
+    /// The limit for the next pause.
+    #[must_use]
+    pub fn ms(&self) -> u64 {
+        let free_ms =
+            if self.overruns >= OVERRUNS_MAX { LONG_PAUSE_MS } else { PAUSE_MAX_MS_DEFAULT };
+        self.fixed_ms.unwrap_or(free_ms)
+    }
+
+    /// A pause has ended. It `is_whole` if it has brought a cut.
+    pub fn paused(&mut self, pause_ms: u64, is_whole: bool) {
+        // A timer can end a pause a little early.
+        if pause_ms >= PAUSE_MAX_MS_DEFAULT * 9 / 10 {
+            self.overruns = self.overruns.saturating_add(1);
+        } else if is_whole {
+            self.overruns = 0;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_cut_comes_by_the_third_pause_unless_the_admin_has_set_the_limit(
+            fixed_ms in prop::option::of(1..60_000_u64),
+            needed_ms in 0..LONG_PAUSE_MS,
+        ) {
+            let mut limit = PauseLimit::new(fixed_ms);
+            for pause in 0..6 {
+                prop_assert!(fixed_ms.is_none_or(|it| it == limit.ms()));
+                let is_whole = needed_ms < limit.ms();
+                prop_assert!(is_whole || fixed_ms.is_some() || pause < OVERRUNS_MAX);
+                limit.paused(needed_ms.min(limit.ms()), is_whole);
+            }
+            limit.paused(5, true);
+            prop_assert_eq!(limit.ms(), fixed_ms.unwrap_or(PAUSE_MAX_MS_DEFAULT));
+        }
+    }
+}
