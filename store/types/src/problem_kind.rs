@@ -96,6 +96,8 @@ problem_kinds! {
     SetAside = "set-aside",
     /// The node is the writer of a service whose directory it does not replicate.
     ServiceUnreplicated = "service-unreplicated",
+    /// Other accounts of the node's host can get at the data of a service.
+    ServiceExposed = "service-exposed",
     /// The writer of a directory is no member.
     WriterMissing = "writer-missing",
     /// No host runs a service of `pickbox own`.

@@ -56,6 +56,7 @@ fn wording(kind: Kind) -> (&'static str, &'static str, Remedy) {
         Kind::StillIgnored => ("Files stay ignored without a rule", "Release them, or keep them ignored", Here("pickbox status")),
         Kind::SetAside => ("Its changes were set aside", "Make such changes on the directory's writer", Manual),
         Kind::ServiceUnreplicated => ("The data of its service is not replicated", "See why on {host}", There("pickbox status")),
+        Kind::ServiceExposed => ("The data of a service is not private", "Move the service to another folder", There("pickbox status")),
         Kind::WriterMissing => ("The writer of {directory} is not in the cluster", "Choose another writer, or remove the rule", Here("pickbox rule list")),
         Kind::ServiceDown => ("Service {service} runs nowhere", "Check its hosts", Here("pickbox service list")),
         Kind::NoStandby => ("Service {service} has no standby", "Add the service on another host", Manual),
