@@ -181,12 +181,13 @@ mod tests {
     }
 
     /// The code of clients. The doors are the daemon's, which runs for long, in a sandbox and in simulations.
-    const CLIENTS: [&str; 13] = [
+    const CLIENTS: [&str; 14] = [
         "admin/src/client/",
         "admin/src/files/client/",
         "cli/copies/",
         "cli/client/",
         "cli/hooks/",
+        "cli/host/src/files/",
         "cli/host/src/installed/",
         "cli/host/src/programs.rs",
         "cli/host/src/systemd.rs",
@@ -620,6 +621,82 @@ mod tests {
                 assert!(root().join(place).exists(), "{place} is not there");
             }
         }
+        assert!(broken.is_empty(), "\n{}", broken.join("\n"));
+    }
+
+    /// The code that runs as root in places where other accounts can rename things.
+    const AS_ROOT: [&str; 12] = [
+        "cli/hooks/src/",
+        "cli/host/src/installed/",
+        "cli/host/src/settings/secret_file.rs",
+        "cli/setup/src/",
+        "cli/src/commands/export/",
+        "cli/src/commands/get.rs",
+        "cli/src/commands/hook/",
+        "cli/src/commands/host/",
+        "cli/src/commands/service/",
+        "cli/src/commands/token.rs",
+        "cli/src/shared/local_files.rs",
+        "cli/supervisor/src/marker.rs",
+    ];
+
+    /// Calls and programs that change a file which they find by its path.
+    const WRITES_BY_PATH: [&str; 27] = [
+        "fs::write",
+        "fs::create_dir",
+        "fs::remove_",
+        "fs::rename",
+        "fs::copy",
+        "fs::hard_link",
+        "fs::set_permissions",
+        "fs::chmod",
+        "fs::mkdir",
+        "fs::unlink",
+        "File::create",
+        "File::options",
+        "OpenOptions",
+        "DirBuilder",
+        "symlink(",
+        "chown(",
+        "lchown(",
+        "at(CWD",
+        "at_with(CWD",
+        "\"chmod\"",
+        "\"chown\"",
+        "\"cp\"",
+        "\"install\"",
+        "\"mkdir\"",
+        "\"mv\"",
+        "\"rm\"",
+        "\"tar\"",
+    ];
+
+    fn writes_by_path(line: &str) -> bool {
+        // These stand for `renameat`, `mkdirat` and the like.
+        let is_part = |word: &str| word.starts_with("at");
+        WRITES_BY_PATH
+            .iter()
+            .any(|word| if is_part(word) { line.contains(word) } else { has_word(line, word) })
+    }
+
+    /// Source: SECURITY.md, root never follows a name that an account controls.
+    #[test]
+    fn commands_of_root_write_files_only_through_descriptors() {
+        assert!(
+            writes_by_path("renameat(CWD, a, CWD, b)") && writes_by_path("run(\"cp\", &words)")
+        );
+        assert!(!writes_by_path("files::remove_file(path)") && !writes_by_path("it.is_symlink()"));
+        let (mut broken, mut seen) = (Vec::new(), BTreeSet::new());
+        for path in ROOMS.into_iter().flat_map(production) {
+            let Some(place) = AS_ROOT.iter().find(|place| is_at(&path, place)) else { continue };
+            seen.insert(place);
+            for (number, line) in code(&read(&path)).iter().enumerate() {
+                if writes_by_path(line) {
+                    broken.push(format!("{path}:{}: use pickbox_host::files: {line}", number + 1));
+                }
+            }
+        }
+        assert_eq!(seen.len(), AS_ROOT.len(), "a place has moved");
         assert!(broken.is_empty(), "\n{}", broken.join("\n"));
     }
 

@@ -6,10 +6,11 @@
 //! | other users get access | an alarm | the daemon closes the directory again |
 
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use pickbox_host::installed::service_place::{Exposure, SERVICES, trusted_users};
 use pickbox_host::private_directory::{keep_private, open_to_others, open_words};
 use pickbox_host::settings::options::DaemonOptions;
 use pickbox_raft::disk::RealDisk;
@@ -19,25 +20,46 @@ use pickbox_store::engine::StateDir;
 use pickbox_store::folder::{Dir, FolderError};
 use pickbox_store::name::Name;
 use pickbox_store::problem_kind::ProblemKind;
+use pickbox_store::services::ServiceOrder;
+use pickbox_store::writers::WriterStatus;
+use rustix::process::geteuid;
 
 /// How often the directories are examined.
 pub(super) const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The entries of the state directory without which a node is no member.
 const VITAL: [&str; 2] = ["identity", "wal"];
 
-/// The guard's alarm, for the status.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct StateAlarm(Arc<Mutex<Option<Risk>>>);
+/// The alarms about the directories of a node, for the status.
+#[derive(Clone, Debug)]
+pub(crate) struct StateAlarm {
+    risk: Arc<Mutex<Option<Risk>>>,
+    folder: PathBuf,
+    /// The users who may own the folder.
+    trusted: Vec<u32>,
+}
 
 impl StateAlarm {
     pub(crate) fn get(&self) -> Option<Alarm> {
-        let risk = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let risk = *self.risk.lock().unwrap_or_else(PoisonError::into_inner);
         risk.map(|risk| Alarm::new(ProblemKind::StateAtRisk, risk.words()))
+    }
+
+    /// The alarm if other accounts can get at the data that `pickbox service add` has copied into the folder.
+    pub(crate) fn of_services(&self, writers: &[WriterStatus]) -> Option<Alarm> {
+        let is_added =
+            |it: &&WriterStatus| Path::new(&it.directory).parent() == Some(Path::new(SERVICES));
+        let records = writers.iter().filter(is_added).filter_map(|it| it.service.as_ref());
+        let name = records
+            .filter(|it| it.order != ServiceOrder::Removed)
+            .find_map(|it| it.name.as_ref())?;
+        let exposure = Exposure::find(&self.folder, &self.folder.join(SERVICES), &self.trusted)?;
+        Some(Alarm::new(ProblemKind::ServiceExposed, exposure.problem(name)))
     }
 
     /// Returns whether it is another one than before.
     fn set(&self, risk: Option<Risk>) -> bool {
-        std::mem::replace(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner), risk) != risk
+        std::mem::replace(&mut *self.risk.lock().unwrap_or_else(PoisonError::into_inner), risk)
+            != risk
     }
 }
 
@@ -134,7 +156,11 @@ impl StateGuard {
             work_dir: options.work_dir.clone(),
             // Some file systems never count links.
             needed: state.needed()?.into_iter().filter(|dir| !is_deleted(dir)).collect(),
-            alarm: StateAlarm::default(),
+            alarm: StateAlarm {
+                risk: Arc::default(),
+                folder: options.data_dir.clone(),
+                trusted: trusted_users(geteuid().as_raw()),
+            },
         };
         guard.look();
         Ok(guard)

@@ -214,7 +214,7 @@ fn all_alarms(
     let unwatched = unwatched.map(|text| Alarm::new(ProblemKind::Unwatched, text)).collect();
     // The store's come last, since only their number is open.
     [
-        Vec::from_iter(state.get()),
+        state.get().into_iter().chain(state.of_services(&store.writers)).collect(),
         log.map(alarms).unwrap_or_default(),
         unwatched,
         store.alarms.clone(),

@@ -7,21 +7,18 @@
 //! `state/NAME` says what was written into each.
 
 use std::ffi::{OsStr, OsString};
-use std::fs::{self, DirBuilder, File, Permissions};
+use std::fs::{self, File};
 use std::io::{self, ErrorKind};
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown, symlink};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use pickbox_copies::HostUser;
 use pickbox_host::exit::CliError;
+use pickbox_host::files::{self, Directory, PRIVATE_DIRECTORY, PUBLIC_DIRECTORY};
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::folder::{Folder, FolderError};
 use pickbox_store::name::Name;
-use rustix::fs::{Mode, OFlags};
 use rustix::process::geteuid;
-
-use crate::guards::check_writers;
 
 /// The name of the next link, among the copies.
 const NEXT_LINK: &str = "next";
@@ -46,16 +43,20 @@ impl TreeName {
 pub struct LiveLink {
     link: PathBuf,
     /// The two directories are held open, since other users may be able to rename those above them.
-    parent: File,
-    trees: File,
+    parent: Directory,
+    trees: Directory,
+    /// The locked directory of the copies.
+    lock: File,
 }
 
 impl LiveLink {
     /// Refuses a place that holds something else than a link or an empty directory.
     ///
     /// # Errors
-    /// If the place is taken, or cannot be examined.
+    /// If the place is taken, cannot be examined, or is behind a symlink that root does not follow.
     pub fn check_place(link: &Path) -> Result<(), CliError> {
+        files::resolve(link.parent().unwrap_or(link))
+            .map_err(CliError::local(format!("Cannot use {}", shell_path(link))))?;
         let is_free = match fs::symlink_metadata(link) {
             Err(error) => error.kind() == ErrorKind::NotFound,
             Ok(found) if found.is_dir() => {
@@ -78,59 +79,50 @@ impl LiveLink {
         let trees = trees_of(link);
         let open = || -> io::Result<Self> {
             let parent = link.parent().ok_or(ErrorKind::InvalidInput)?;
-            DirBuilder::new().recursive(true).mode(0o755).create(parent)?;
-            let (named, parent) = (parent, File::open(parent)?);
-            if fs::read_link(held(&parent))? != named {
-                // Another user's symlink on the way could lead to any directory.
-                check_writers(&trees).map_err(|error| io::Error::other(error.to_string()))?;
-            }
-            let name = trees.file_name().unwrap_or_default();
-            let is_new = DirBuilder::new().mode(0o700).create(held(&parent).join(name)).is_ok();
-            let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-            let trees = File::from(rustix::fs::openat(&parent, name, flags, Mode::empty())?);
+            let parent = Directory::create_all(parent, PUBLIC_DIRECTORY)?;
+            let (trees, _) =
+                parent.make(trees.file_name().unwrap_or_default(), PUBLIC_DIRECTORY)?;
             let found = trees.metadata()?;
             if found.uid() != geteuid().as_raw() || found.mode() & 0o022 != 0 {
                 return Err(io::Error::other("other users can write to it"));
             }
-            if is_new {
-                // The service must be able to enter it, whatever the umask is.
-                trees.set_permissions(Permissions::from_mode(0o755))?;
-            }
-            trees.lock()?;
-            Ok(Self { link: link.to_owned(), parent, trees })
+            let lock = trees.file()?;
+            lock.lock()?;
+            Ok(Self { link: link.to_owned(), parent, trees, lock })
         };
         open().map_err(CliError::local(format!("Cannot keep copies in {}", shell_path(&trees))))
     }
 
     /// The copy that the link points to, if it exists.
     pub(super) fn active(&self) -> Option<TreeName> {
-        tree_of(&self.link, &fs::read_link(self.held_link()).ok()?).filter(|tree| self.has(tree))
+        tree_of(&self.link, &self.parent.target_of(self.name())?).filter(|tree| self.has(tree))
     }
 
     pub(super) fn has(&self, tree: &TreeName) -> bool {
-        held(&self.trees).join(&tree.0).exists()
+        self.trees.inode(&tree.0).is_ok()
     }
 
     pub(super) fn has_spare(&self) -> bool {
-        held(&self.trees).join(SPARE).exists()
+        self.trees.inode(SPARE).is_ok()
     }
 
     /// Opens the spare copy and its state directory, each with its path. Both are created if they are missing.
     pub(super) fn open_spare(&self) -> Result<[(Folder, PathBuf); 2], CliError> {
-        let open = |inner: PathBuf| -> io::Result<_> {
-            let path = held(&self.trees).join(&inner);
-            DirBuilder::new().recursive(true).mode(0o700).create(&path)?;
-            let folder = Folder::open(&path).map_err(|error| error.errno())?;
-            Ok((folder, trees_of(&self.link).join(inner)))
+        let open = |above: &Directory| above.make(SPARE, PRIVATE_DIRECTORY)?.0.folder();
+        let top = trees_of(&self.link);
+        let both = || {
+            let (states, _) = self.trees.make(STATE, PRIVATE_DIRECTORY)?;
+            Ok([
+                (open(&self.trees)?, top.join(SPARE)),
+                (open(&states)?, top.join(STATE).join(SPARE)),
+            ])
         };
-        let both = || Ok([open(SPARE.into())?, open(Path::new(STATE).join(SPARE))?]);
         both().map_err(self.cannot("create a copy for"))
     }
 
     /// Gives the top of the spare copy to a user and a group, if this is root.
     pub(super) fn give_spare_to(&self, uid: u32, gid: u32) -> Result<(), CliError> {
-        let given =
-            geteuid().is_root().then(|| chown(held(&self.trees).join(SPARE), Some(uid), Some(gid)));
+        let given = geteuid().is_root().then(|| self.trees.child(SPARE)?.set_owner(uid, Some(gid)));
         given.unwrap_or(Ok(())).map_err(self.cannot("create a copy for"))
     }
 
@@ -150,10 +142,9 @@ impl LiveLink {
 
     /// Renames a copy with its state. If a crash separates them, the next run compares the whole copy again.
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let (top, states) = (held(&self.trees), held(&self.trees).join(STATE));
         self.remove(to)?;
-        fs::rename(top.join(from), top.join(to))?;
-        match fs::rename(states.join(from), states.join(to)) {
+        self.trees.rename(from, &self.trees, to)?;
+        match self.trees.child(STATE).and_then(|states| states.rename(from, &states, to)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             renamed => renamed,
         }
@@ -162,10 +153,12 @@ impl LiveLink {
     /// Removes a copy with its state.
     fn remove(&self, tree: &str) -> io::Result<()> {
         let name = Name::new(tree.as_bytes()).map_err(|_| ErrorKind::InvalidInput)?;
-        for above in [held(&self.trees).join(STATE), held(&self.trees)] {
-            match Folder::open(&above)
-                .and_then(|it| HostUser::of_process().remove_tree(it.root(), &name))
-            {
+        for above in [self.trees.child(STATE).and_then(|it| it.folder()), self.trees.folder()] {
+            let above = match above {
+                Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                other => other?,
+            };
+            match HostUser::of_process().remove_tree(above.root(), &name) {
                 Err(FolderError::Absent(_)) => {}
                 removed => removed.map_err(|error| error.errno())?,
             }
@@ -182,31 +175,30 @@ impl LiveLink {
     pub(super) fn activate(&self, tree: &TreeName, file: Option<&OsStr>) -> Result<(), CliError> {
         Self::check_place(&self.link)?;
         let switch = || -> io::Result<()> {
-            rustix::fs::syncfs(&self.trees)?;
+            rustix::fs::syncfs(&self.lock)?;
             let mut target = PathBuf::from(trees_of(&self.link).file_name().unwrap_or_default());
             target.extend([OsStr::new(&tree.0)].into_iter().chain(file));
-            let next = held(&self.trees).join(NEXT_LINK);
             // A crash may have left the first, and the user may have prepared the second as an empty directory.
-            let _ = fs::remove_file(&next);
-            let _ = fs::remove_dir(self.held_link());
-            symlink(target, &next)?;
-            fs::rename(next, self.held_link())?;
-            self.parent.sync_all()
+            let _ = self.trees.remove_file(NEXT_LINK);
+            let _ = self.parent.remove_directory(self.name());
+            self.trees.link(NEXT_LINK, &target)?;
+            self.trees.rename(NEXT_LINK, &self.parent, self.name())?;
+            self.parent.sync()
         };
         switch().map_err(self.cannot("switch the link"))
     }
 
     /// The name of the single file that the link points to, if it does not point to a directory.
     pub(super) fn active_file(&self) -> Option<OsString> {
-        Some(fs::read_link(self.held_link()).ok()?.iter().nth(2)?.to_owned())
+        Some(self.parent.target_of(self.name())?.iter().nth(2)?.to_owned())
     }
 
     /// Removes all copies but the active one, these, and one that becomes the spare copy.
     pub(super) fn prune(&self, kept: &[&TreeName]) -> Result<(), CliError> {
         let active = self.active();
         let prune = || -> io::Result<()> {
-            for entry in fs::read_dir(held(&self.trees))?.collect::<io::Result<Vec<_>>>()? {
-                let tree = TreeName(entry.file_name().to_string_lossy().into_owned());
+            for name in self.trees.names()? {
+                let tree = TreeName(name.to_string_lossy().into_owned());
                 if tree.index().is_some()
                     && Some(&tree) != active.as_ref()
                     && !kept.contains(&&tree)
@@ -223,8 +215,8 @@ impl LiveLink {
         prune().map_err(self.cannot("remove old copies of"))
     }
 
-    fn held_link(&self) -> PathBuf {
-        held(&self.parent).join(self.link.file_name().unwrap_or_default())
+    fn name(&self) -> &OsStr {
+        self.link.file_name().unwrap_or_default()
     }
 
     fn cannot(&self, action: &str) -> impl FnOnce(io::Error) -> CliError + use<> {
@@ -250,11 +242,6 @@ pub(super) fn is_trees_name(name: &OsStr) -> bool {
     name.as_encoded_bytes().strip_prefix(b".").is_some_and(|rest| rest.ends_with(b".trees"))
 }
 
-/// A path that leads to an open directory, whatever has happened to its name.
-fn held(directory: &File) -> PathBuf {
-    PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd()))
-}
-
 /// The value of `--copy-to` as an absolute path without a slash at its end.
 ///
 /// # Errors
@@ -268,6 +255,8 @@ pub fn absolute_link(link: Option<&Path>) -> Result<Option<PathBuf>, CliError> {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::symlink;
+
     use super::*;
 
     fn create(link: &LiveLink, index: u64, text: &str) -> TreeName {

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use pickbox_admin::client::{Address, Target};
 use pickbox_client::{ask, physical};
 use pickbox_host::exit::CliError;
+use pickbox_host::files::{self, Directory, PRIVATE_DIRECTORY, PRIVATE_FILE, PUBLIC_DIRECTORY};
 use pickbox_host::installed::nodes::InstalledNode;
 use pickbox_host::installed::undone::undone_folders;
 use pickbox_host::installed::{installed_mirrors, installed_nodes};
@@ -18,7 +19,7 @@ use pickbox_store::hook_status::{HOOK_NAME_BYTES_MAX, is_hook_name};
 use crate::definition::HookDefinition;
 use crate::guards::{check_link, check_writers, refuse_within, replicated_folders};
 use crate::hook::{Hook, HookHost, short_hash};
-use crate::state_directory::{HookStateDirectory, create_private, replace_file};
+use crate::state_directory::HookStateDirectory;
 
 const DEFINITIONS: &str = "/etc/pickbox/hooks";
 /// Not below /var/lib/pickbox, which daemons may write.
@@ -231,10 +232,10 @@ impl HookFiles {
             if let Some(top) =
                 Path::new(DEFINITIONS).parent().filter(|_| self.definition.starts_with(DEFINITIONS))
             {
-                fs::create_dir_all(top)?;
+                Directory::create_all(top, PUBLIC_DIRECTORY)?;
             }
-            self.definition.parent().map_or(Ok(()), create_private)?;
-            replace_file(&self.definition, text.as_bytes())
+            Directory::create_all(&self.definition.with_file_name(""), PRIVATE_DIRECTORY)?;
+            files::replace(&self.definition, text.as_bytes(), PRIVATE_FILE)
         };
         write().map_err(CliError::local(format!("Cannot write {}", shell_path(&self.definition))))
     }
@@ -244,7 +245,7 @@ impl HookFiles {
     /// # Errors
     /// If the file cannot be removed.
     pub fn delete(&self) -> Result<(), CliError> {
-        fs::remove_file(&self.definition)
+        files::remove_file(&self.definition)
             .map_err(CliError::local(format!("Cannot remove {}", shell_path(&self.definition))))
     }
 

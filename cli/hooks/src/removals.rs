@@ -8,13 +8,14 @@ use std::path::{Path, PathBuf};
 use pickbox_admin::client::Target;
 use pickbox_client::{ask, hook_reports};
 use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::files::{self, PRIVATE_FILE};
 use pickbox_raft::terminal::shell_path;
 use serde::{Deserialize, Serialize};
 
 use crate::guards::check_writers;
 use crate::hook::{Hook, short_hash};
 use crate::registry::HookRegistry;
-use crate::state_directory::{create_private, replace_file};
+use crate::state_directory::create_private;
 
 /// A removal that its daemon has not heard of.
 #[derive(Serialize, Deserialize)]
@@ -44,7 +45,7 @@ pub fn announce(target: &Target, name: &str) -> Result<Announced, CliError> {
     let path = file_of(&registry, target, name);
     let removal = PendingRemoval { addr: target.address.to_string(), name: name.to_owned() };
     create_private(&registry.removals())
-        .and_then(|()| replace_file(&path, &serde_json::to_vec(&removal)?))
+        .and_then(|_| files::replace(&path, &serde_json::to_vec(&removal)?, PRIVATE_FILE))
         .map_err(CliError::local(format!("Cannot write {}", shell_path(&path))))?;
     Ok(Announced::Later)
 }
@@ -52,14 +53,14 @@ pub fn announce(target: &Target, name: &str) -> Result<Announced, CliError> {
 /// Takes back the removal of a hook that is defined again.
 pub(super) fn withdraw(registry: &HookRegistry, hook: &Hook) {
     // If the file stays, the hook's next report undoes its effect.
-    let _ = fs::remove_file(file_of(registry, &hook.target, &hook.name));
+    let _ = files::remove_file(&file_of(registry, &hook.target, &hook.name));
 }
 
 /// Tells the daemons that answer again.
 pub(super) fn deliver(registry: &HookRegistry) {
     for entry in fs::read_dir(registry.removals()).into_iter().flatten().flatten() {
         if read(&entry.path()).is_some_and(|(target, name)| try_telling(&target, &name)) {
-            let _ = fs::remove_file(entry.path());
+            let _ = files::remove_file(&entry.path());
         }
     }
 }

@@ -1,11 +1,11 @@
 //! The files in which a hook remembers its progress and its latest runs.
 
-use std::fs::{self, DirBuilder, File, TryLockError};
+use std::fs::{File, TryLockError};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use pickbox_copies::AccountNumbers;
+use pickbox_host::files::{self, Directory, PRIVATE_DIRECTORY, PRIVATE_FILE, Replacement};
 use pickbox_store::hook_status::{HookFailure, HookStep};
 use serde::{Deserialize, Serialize};
 
@@ -96,13 +96,21 @@ impl HookStateDirectory {
     /// # Errors
     /// If the directory cannot be created or opened.
     pub fn try_lock(&self) -> io::Result<Option<File>> {
-        create_private(&self.0)?;
-        let file = File::open(&self.0)?;
+        let file = create_private(&self.0)?.file()?;
         match file.try_lock() {
             Ok(()) => Ok(Some(file)),
             Err(TryLockError::WouldBlock) => Ok(None),
             Err(TryLockError::Error(error)) => Err(error),
         }
+    }
+
+    fn open(&self) -> io::Result<Directory> {
+        Directory::open(&self.0)?.require_own()
+    }
+
+    /// The content of one of its files. One that cannot be read has none.
+    fn read(&self, name: &str) -> Vec<u8> {
+        self.open().and_then(|it| it.inode(name)?.read()).unwrap_or_default()
     }
 
     /// The file that names the process group of the running command.
@@ -113,28 +121,32 @@ impl HookStateDirectory {
     /// The stored progress, or the default if it cannot be read.
     #[must_use]
     pub fn load(&self) -> HookMemory {
-        let bytes = fs::read(self.0.join(MEMORY)).unwrap_or_default();
-        serde_json::from_slice(&bytes).unwrap_or_default()
+        serde_json::from_slice(&self.read(MEMORY)).unwrap_or_default()
     }
 
     pub(super) fn store(&self, memory: &HookMemory) -> io::Result<()> {
-        replace_file(&self.0.join(MEMORY), &serde_json::to_vec(memory)?)
+        Replacement::within(self.open()?, MEMORY, PRIVATE_FILE)?
+            .finish(&serde_json::to_vec(memory)?)
     }
 
     pub(super) fn append(&self, run: &LoggedRun) -> io::Result<()> {
-        let path = self.0.join(LOG);
-        if fs::metadata(&path).is_ok_and(|log| log.len() >= LOG_BYTES) {
-            fs::rename(&path, self.0.join(FORMER_LOG))?;
+        let directory = self.open()?;
+        if directory
+            .inode(LOG)
+            .and_then(|log| log.metadata())
+            .is_ok_and(|log| log.len() >= LOG_BYTES)
+        {
+            directory.rename(LOG, &directory, FORMER_LOG)?;
         }
         // The newline comes first, so that a line which a crash cut off spoils no other.
         let line = [b"\n".as_slice(), &serde_json::to_vec(run)?].concat();
-        File::options().append(true).create(true).mode(0o600).open(path)?.write_all(&line)
+        directory.append(LOG)?.write_all(&line)
     }
 
     /// The latest runs, the oldest first.
     #[must_use]
     pub fn runs(&self) -> Vec<LoggedRun> {
-        let logs = [FORMER_LOG, LOG].map(|name| fs::read(self.0.join(name)).unwrap_or_default());
+        let logs = [FORMER_LOG, LOG].map(|name| self.read(name));
         let lines = logs.iter().flat_map(|log| log.split(|byte| *byte == b'\n'));
         lines.filter_map(|line| serde_json::from_slice(line).ok()).collect()
     }
@@ -144,24 +156,20 @@ impl HookStateDirectory {
     /// # Errors
     /// If the state directory cannot be written.
     pub fn request(&self, number: u64) -> io::Result<()> {
-        create_private(&self.0)?;
-        replace_file(&self.0.join(REQUEST), number.to_string().as_bytes())
+        Replacement::within(create_private(&self.0)?, REQUEST, PRIVATE_FILE)?
+            .finish(number.to_string().as_bytes())
     }
 
     /// The number of the latest request. It stays until `answer`, so that a restart does not lose it.
     #[must_use]
     pub fn requested(&self) -> Option<u64> {
-        fs::read_to_string(self.0.join(REQUEST)).ok()?.parse().ok()
+        String::from_utf8(self.read(REQUEST)).ok()?.parse().ok()
     }
 
     /// Removes the request with this number.
     pub(super) fn answer(&self, number: u64) -> io::Result<()> {
         // RACE: a request that comes between the two calls is removed too. Its client repeats it.
-        if self.requested() == Some(number) {
-            fs::remove_file(self.0.join(REQUEST))
-        } else {
-            Ok(())
-        }
+        if self.requested() == Some(number) { self.open()?.remove_file(REQUEST) } else { Ok(()) }
     }
 
     /// Deletes the directory, if it exists.
@@ -169,39 +177,25 @@ impl HookStateDirectory {
     /// # Errors
     /// If it cannot be deleted.
     pub fn remove(&self) -> io::Result<()> {
-        match fs::remove_dir_all(&self.0) {
+        match files::remove_tree(&self.0) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             other => other,
         }
     }
 }
 
-/// Creates a directory that only this user can enter, and its parents.
+/// Opens a directory that only this user can enter. It is created with its parents if it is missing.
 ///
 /// # Errors
-/// If one of them cannot be created.
-pub fn create_private(directory: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(directory)
-}
-
-/// Gives a private file a new content, durably and in one step.
-///
-/// # Errors
-/// If it cannot be written. The former file then stays.
-pub fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let unfinished = path.with_extension(format!("{}.tmp", std::process::id()));
-    let mut options = File::options();
-    let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&unfinished)?;
-    let written = file.write_all(bytes).and_then(|()| file.sync_data());
-    if let Err(error) = written.and_then(|()| fs::rename(&unfinished, path)) {
-        let _ = fs::remove_file(&unfinished);
-        return Err(error);
-    }
-    path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
+/// If one of them cannot be created, or if this is root and the directory is another user's.
+pub fn create_private(directory: &Path) -> io::Result<Directory> {
+    Directory::create_all(directory, PRIVATE_DIRECTORY)?.require_own()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

@@ -1,13 +1,14 @@
 //! The mirror's state directory: its lock, its key, and what it knows about its cluster.
 
 use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
-use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use pickbox_admin::advice::Adviser;
 use pickbox_admin::mirror::Hello;
 use pickbox_host::exit::CliError;
+use pickbox_host::files::{self, PRIVATE_FILE};
 use pickbox_host::settings::secret_file::{self, from_stdin};
 use pickbox_raft::guest::GuestKey;
 use pickbox_raft::terminal::shell_path;
@@ -83,7 +84,7 @@ impl MirrorStateDirectory {
     }
 
     pub(super) fn store(&self, known: &KnownCluster) -> io::Result<()> {
-        replace_file(&self.path.join(CLUSTER), &serde_json::to_vec(known)?)
+        files::replace(&self.path.join(CLUSTER), &serde_json::to_vec(known)?, PRIVATE_FILE)
     }
 }
 
@@ -139,7 +140,7 @@ pub(super) fn load_hooks(state: &Path) -> Vec<HookStatus> {
 }
 
 pub(super) fn store_hooks(state: &Path, hooks: &[&HookStatus]) -> io::Result<()> {
-    replace_file(&state.join(HOOKS), &serde_json::to_vec(hooks)?)
+    files::replace(&state.join(HOOKS), &serde_json::to_vec(hooks)?, PRIVATE_FILE)
 }
 
 /// Whether a directory is at this path, and no symlink to one.
@@ -201,16 +202,4 @@ fn create_public(path: &Path) -> io::Result<()> {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
         made => made.and_then(|()| fs::set_permissions(path, Permissions::from_mode(PUBLIC))),
     })
-}
-
-/// Replaces a private file durably.
-fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut unfinished = path.as_os_str().to_owned();
-    unfinished.push(".tmp");
-    let mut file =
-        File::options().write(true).create(true).truncate(true).mode(0o600).open(&unfinished)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(unfinished, path)?;
-    path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
 }

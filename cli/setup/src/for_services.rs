@@ -3,8 +3,9 @@
 use std::path::Path;
 
 use pickbox_host::exit::CliError;
+use pickbox_host::files::{self, Directory, PUBLIC_DIRECTORY};
 
-use crate::host::{Host, ROOT};
+use crate::host::Host;
 pub use crate::unit::{command_word, quoted};
 use crate::{host_state, unit};
 
@@ -22,8 +23,8 @@ pub fn run_program(program: &str, words: &[&str]) -> Result<String, CliError> {
 /// If it cannot be written.
 pub fn write_file(path: &Path, text: &str) -> Result<(), CliError> {
     path.parent().map_or(Ok(()), make_directories)?;
-    let written = Host::real().write(path, text.as_bytes(), (ROOT, 0o644));
-    written.map(drop).map_err(CliError::local(format!("Cannot write {}", path.display())))
+    let written = files::replace(path, text.as_bytes(), 0o644);
+    written.map_err(CliError::local(format!("Cannot write {}", path.display())))
 }
 
 /// Creates the missing directories of a path for all to enter, whatever the umask.
@@ -31,10 +32,7 @@ pub fn write_file(path: &Path, text: &str) -> Result<(), CliError> {
 /// # Errors
 /// If one cannot be created.
 pub fn make_directories(path: &Path) -> Result<(), CliError> {
-    if path.exists() {
-        return Ok(());
-    }
-    let made = Host::real().make(path, (ROOT, 0o755));
+    let made = Directory::create_all(path, PUBLIC_DIRECTORY);
     made.map(drop).map_err(CliError::local(format!("Cannot create {}", path.display())))
 }
 

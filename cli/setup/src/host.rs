@@ -1,21 +1,20 @@
 //! The host that is set up: all access to its files, and to the programs that change it.
 
-use std::collections::BTreeSet;
-use std::fs::{self, File, Permissions};
-use std::io::{self, ErrorKind, Write as _};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io::{self, ErrorKind};
 use std::ops::Deref;
-use std::os::unix::fs::{
-    MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown, fchown,
-};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use pickbox_host::exit::CliError;
+use pickbox_host::files::{self, Directory, Inode, PRIVATE_FILE, PUBLIC_DIRECTORY, Replacement};
 use pickbox_host::installed::host_files::HostFiles;
 use pickbox_mirror::is_of_mirror;
 use pickbox_raft::core::ids::ClusterId;
 use pickbox_raft::terminal::shell_word;
-use rustix::fs::{AtFlags, CWD, RenameFlags, StatxFlags, renameat_with, statx};
+use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 
 /// How many files are checked for their owners. The rest is assumed to have the same ones.
 const LOOKS_MAX: usize = 1_000_000;
@@ -40,6 +39,12 @@ pub(super) struct Host<'a> {
 pub(super) struct Account {
     pub(super) uid: u32,
     pub(super) gid: u32,
+}
+
+impl Account {
+    fn take(self, inode: &Inode) -> io::Result<()> {
+        inode.set_owner(self.uid, Some(self.gid))
+    }
 }
 
 /// Root.
@@ -67,13 +72,13 @@ pub(super) enum Former {
     /// member or a mirror.
     NoState(PathBuf),
     /// The directory was empty, and has a copy of a state now.
-    Copy(PathBuf),
+    Copy(Directory),
     /// The directory did not exist.
     NoDirectory(PathBuf),
-    /// It had another owner.
-    Owner(PathBuf, Account),
-    /// It had another owner, with all in it.
-    Owners(PathBuf, Account),
+    /// The directory had another owner.
+    Owner(Directory, Account),
+    /// The inodes with these numbers, in the directory, had other owners.
+    Owners(Directory, BTreeMap<(u64, u64), Account>),
     /// It was somewhere else.
     Place { now: PathBuf, before: PathBuf },
 }
@@ -122,17 +127,33 @@ impl Host<'_> {
 
     /// Renames something, unless that would replace anything or cross a mount.
     pub(super) fn rename(&self, from: &Path, to: &Path) -> Option<Former> {
-        renameat_with(CWD, self.at(from), CWD, self.at(to), RenameFlags::NOREPLACE).ok()?;
+        self.move_to_free(from, to).ok()?;
         Some(Former::Place { now: to.to_owned(), before: from.to_owned() })
     }
 
-    /// Gives a directory with all in it to somebody.
-    pub(super) fn give_all(
-        &self,
-        path: &Path,
-        Account { uid, gid }: Account,
-    ) -> Result<(), CliError> {
-        self.run("chown", &["-R", "-h", &format!("{uid}:{gid}"), &path.to_string_lossy()]).map(drop)
+    fn move_to_free(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let (from, to) = (self.at(from), self.at(to));
+        let ((source, name), (target, new_name)) =
+            (Directory::around(&from)?, Directory::around(&to)?);
+        source.rename_to_free(name, &target, new_name)
+    }
+
+    /// Opens a directory.
+    pub(super) fn open(&self, path: &Path) -> io::Result<Directory> {
+        Directory::open(&self.at(path))
+    }
+
+    /// Gives a directory with all in it to root. `changes` gets what was done, also after an error.
+    pub(super) fn give_to_root(&self, path: &Path, changes: &mut Vec<Former>) -> io::Result<()> {
+        let (directory, mut owners) = (self.open(path)?, BTreeMap::new());
+        let given = directory.visit_all(&mut |inode| {
+            let found = inode.metadata()?;
+            let former = Account { uid: found.uid(), gid: found.gid() };
+            owners.entry((found.dev(), found.ino())).or_insert(former);
+            ROOT.take(inode)
+        });
+        changes.push(Former::Owners(directory, owners));
+        given
     }
 
     /// Looks at a folder, and whose the files in it are.
@@ -151,34 +172,40 @@ impl Host<'_> {
         Ok(Folder { is_there: true, is_empty, owners, cluster: None })
     }
 
-    /// Makes a directory, and those around it for all to enter.
+    /// Makes a directory unless it exists, and those around it for all to enter.
     pub(super) fn make(
         &self,
         path: &Path,
         (owner, mode): (Account, u32),
     ) -> io::Result<Vec<Former>> {
-        let mut new = Vec::new();
         let missing: Vec<&Path> = path.ancestors().take_while(|one| !self.has(one)).collect();
+        let (mut new, mut at) =
+            (Vec::new(), self.open(path.ancestors().nth(missing.len()).unwrap_or(path))?);
         for one in missing.into_iter().rev() {
-            fs::create_dir(self.at(one))?;
-            new.push(Former::NoDirectory(one.to_owned()));
-            fs::set_permissions(self.at(one), Permissions::from_mode(0o755))?;
-        }
-        fs::set_permissions(self.at(path), Permissions::from_mode(mode))?;
-        if owner != ROOT {
-            self.give(path, owner)?;
+            let mode = if one == path { mode } else { PUBLIC_DIRECTORY };
+            let (made, is_new) = at.make(one.file_name().unwrap_or_default(), mode)?;
+            new.extend(is_new.then(|| Former::NoDirectory(one.to_owned())));
+            if is_new && one == path && owner != ROOT {
+                owner.take(&made)?;
+            }
+            at = made;
         }
         Ok(new)
     }
 
-    /// Gives a file or a directory to somebody.
+    /// Gives an empty directory to somebody.
     pub(super) fn give(&self, path: &Path, to: Account) -> io::Result<Former> {
-        let found = fs::symlink_metadata(self.at(path))?;
+        let directory = self.open(path)?;
+        // It was empty when the plan was made, but another directory may have got its name since.
+        if directory.names()?.iter().any(|name| NOBODYS.iter().all(|it| name != it)) {
+            return Err(ErrorKind::DirectoryNotEmpty.into());
+        }
+        let found = directory.metadata()?;
         let former = Account { uid: found.uid(), gid: found.gid() };
         if former != to {
-            chown(self.at(path), Some(to.uid), Some(to.gid))?;
+            to.take(&directory)?;
         }
-        Ok(Former::Owner(path.to_owned(), former))
+        Ok(Former::Owner(directory, former))
     }
 
     /// Writes a file in one step: whoever reads it meanwhile finds the old one or the new one.
@@ -189,49 +216,29 @@ impl Host<'_> {
         (owner, mode): (Account, u32),
     ) -> io::Result<Former> {
         let place = self.at(path);
-        let former = match (fs::read(&place), fs::metadata(&place)) {
-            (Ok(bytes), Ok(found)) => Former::File(path.to_owned(), bytes, found.mode() & 0o7777),
-            _ => Former::NoFile(path.to_owned()),
+        // A restored file is root's, so it must not get a set-ID bit that another user has chosen.
+        let read = |it: Inode| {
+            Ok(Former::File(path.to_owned(), it.read()?, it.metadata()?.mode() & 0o777))
         };
-        let new = place.with_extension("new");
-        let _ = fs::remove_file(&new);
-        let written = File::options().write(true).create_new(true).mode(0o600).open(&new);
-        let written = written.and_then(|mut file| {
-            file.write_all(text)?;
-            file.set_permissions(Permissions::from_mode(mode))?;
-            if owner != ROOT {
-                fchown(&file, Some(owner.uid), Some(owner.gid))?;
-            }
-            file.sync_all()?;
-            fs::rename(&new, &place)
-        });
-        if written.is_err() {
-            let _ = fs::remove_file(&new);
+        let former =
+            Inode::open(&place).and_then(read).unwrap_or_else(|_| Former::NoFile(path.to_owned()));
+        let new = Replacement::begin(&place, PRIVATE_FILE)?;
+        new.set_mode(mode)?;
+        if owner != ROOT {
+            new.set_owner(owner.uid, owner.gid)?;
         }
-        written.map(|()| former)
+        new.finish(text).map(|()| former)
     }
 
     /// Removes a file; tells whether it was there.
     pub(super) fn remove(&self, path: &Path) -> bool {
-        fs::remove_file(self.at(path)).is_ok()
-    }
-
-    fn empty(&self, directory: &Path) -> io::Result<()> {
-        for entry in fs::read_dir(self.at(directory))? {
-            let entry = entry?;
-            if entry.file_type()?.is_dir() {
-                fs::remove_dir_all(entry.path())?;
-            } else {
-                fs::remove_file(entry.path())?;
-            }
-        }
-        Ok(())
+        files::remove_file(&self.at(path)).is_ok()
     }
 
     /// Makes one thing as it was. A directory in which there is something by now stays.
     pub(super) fn restore(&self, former: &Former) {
         let done = match former {
-            Former::NoFile(path) => fs::remove_file(self.at(path)),
+            Former::NoFile(path) => files::remove_file(&self.at(path)),
             Former::File(path, bytes, mode) => self.write(path, bytes, (ROOT, *mode)).map(drop),
             Former::NoState(path)
                 if self.has(&path.join(IDENTITY)) || is_of_mirror(&self.at(path)) =>
@@ -239,15 +246,23 @@ impl Host<'_> {
                 Ok(())
             }
             // The directory itself is removed as it was made.
-            Former::NoState(path) | Former::Copy(path) => self.empty(path),
-            Former::NoDirectory(path) => fs::remove_dir(self.at(path)),
-            Former::Owner(path, owner) => self.give(path, *owner).map(drop),
-            Former::Owners(path, owner) => self.give_all(path, *owner).map_err(io::Error::other),
-            Former::Place { now, before } => fs::rename(self.at(now), self.at(before)),
+            Former::NoState(path) => self.open(path).and_then(|it| empty(&it)),
+            Former::Copy(directory) => empty(directory),
+            Former::NoDirectory(path) => files::remove_directory(&self.at(path)),
+            Former::Owner(directory, owner) => owner.take(directory),
+            Former::Owners(directory, owners) => directory.visit_all(&mut |inode| {
+                let found = inode.metadata()?;
+                owners.get(&(found.dev(), found.ino())).map_or(Ok(()), |it| it.take(inode))
+            }),
+            Former::Place { now, before } => self.move_to_free(now, before),
         };
         // It may be gone, or in use: then there is nothing to make as it was.
         let _ = done;
     }
+}
+
+fn empty(directory: &Directory) -> io::Result<()> {
+    directory.names()?.iter().try_for_each(|name| directory.remove_tree(name))
 }
 
 /// Adds the owners of all that is in a directory; counts it.

@@ -226,7 +226,8 @@ fn undo(
     before_undo: BeforeUndo,
 ) -> Result<Exit, CliError> {
     let SetupArguments { folder, name, dry_run, json, .. } = arguments;
-    let folder = folder.as_deref().map(|path| request::folder(host, path)).transpose()?;
+    let folder =
+        folder.as_deref().map(request::absolute).transpose()?.map(|it| host.without_links(&it));
     if let Some(mirror) = undo::select_mirror(host, name.as_deref(), folder.as_deref()) {
         return mirror::undo(host, arguments, &mirror);
     }

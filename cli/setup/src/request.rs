@@ -103,13 +103,17 @@ impl SetupRequest {
     }
 }
 
-/// The absolute path of the folder, with symlinks resolved.
+/// The absolute path of a directory that the setup is going to use, with symlinks resolved.
 pub(super) fn folder(host: &Host<'_>, path: &Path) -> Result<PathBuf, CliError> {
+    let whole = absolute(path)?;
+    host.resolve(&whole).map_err(CliError::local(format!("Cannot use {}", whole.display())))
+}
+
+/// The absolute path that an argument names.
+pub(super) fn absolute(path: &Path) -> Result<PathBuf, CliError> {
     let written = text_input::path(path).map_err(CliError::Usage)?;
-    let whole = std::path::absolute(&written);
-    let whole =
-        whole.map_err(|_| CliError::Usage("The path of the folder is empty.".to_owned()))?;
-    Ok(host.without_links(&whole))
+    std::path::absolute(&written)
+        .map_err(|_| CliError::Usage("The path of the folder is empty.".to_owned()))
 }
 
 fn entry(bootstrap: bool, token_file: Option<&Path>) -> Result<Option<SetupMode>, CliError> {

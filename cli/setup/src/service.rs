@@ -48,7 +48,8 @@ impl NodeService {
         let mount = host.mount_of(&host.without_links(&node.data_dir));
         let own =
             node.work_dir.iter().cloned().chain([node.state_dir.clone(), node.data_dir.join(OWN)]);
-        own.map(|it| host.without_links(&it)).find(|it| host.has(it) && host.mount_of(it) == mount)
+        own.filter_map(|it| host.resolve(&it).ok())
+            .find(|it| host.has(it) && host.mount_of(it) == mount)
     }
 
     /// Stops it, and waits for that.

@@ -1,9 +1,11 @@
 //! The steps of a setup, and how they are undone.
 
 use std::fmt;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use pickbox_host::exit::CliError;
+use pickbox_host::files;
 use pickbox_host::text::output::say;
 use pickbox_raft::token::Token;
 
@@ -189,9 +191,8 @@ impl Changes {
                 self.former.push(given.map_err(CliError::local(doing))?);
             }
             SetupStep::GiveToRoot(path) if host.has(path) => {
-                self.former
-                    .push(Former::Owners(path.clone(), account(host, ServiceUser::Pickbox)?));
-                host.give_all(path, ROOT)?;
+                let doing = format!("Cannot give {} to root", path.display());
+                host.give_to_root(path, &mut self.former).map_err(CliError::local(doing))?;
             }
             SetupStep::GiveToRoot(_) => {}
             SetupStep::Move { from, to } => self.former.extend(host.rename(from, to)),
@@ -207,10 +208,10 @@ impl Changes {
             SetupStep::CopyState { from, to } => self.copy_state(host, from, to)?,
             SetupStep::RemoveState(path) => {
                 // The node runs on the copy now, so a failure must not take it back to the original.
-                let path = path.to_string_lossy();
-                if let Err(error) = host.run("rm", &["-rf", "--one-file-system", &path]) {
+                if let Err(error) = files::remove_tree(&host.at(path)) {
                     say(format_args!(
-                        "Warning: {error} The directory is no longer used: remove it by hand."
+                        "Warning: cannot remove {}: {error}. The directory is no longer used: remove it by hand.",
+                        path.display()
                     ));
                 }
             }
@@ -233,15 +234,17 @@ impl Changes {
             )));
         }
         self.make(host, to, (ROOT, 0o700))?;
-        self.former.push(Former::Copy(to.to_owned()));
-        host.run("cp", &["-a", "-T", &source, &target])?;
-        host.run("sync", &["-f", &target]).map(drop)
+        let failed = || CliError::local(format!("Cannot copy {source} to {target}"));
+        let copy = host.open(to).map_err(failed())?;
+        let copied = host.open(from).and_then(|state| state.copy_to(&copy));
+        // What was in it before the copy began is not ours to remove.
+        if !copied.as_ref().is_err_and(|it| it.kind() == ErrorKind::DirectoryNotEmpty) {
+            self.former.push(Former::Copy(copy));
+        }
+        copied.map_err(failed())
     }
 
     fn make(&mut self, host: &Host<'_>, path: &Path, how: (Account, u32)) -> Result<(), CliError> {
-        if host.has(path) {
-            return Ok(());
-        }
         let made = host.make(path, how);
         self.former
             .extend(made.map_err(CliError::local(format!("Cannot create {}", path.display())))?);

@@ -215,11 +215,13 @@ fn a_service_that_may_write_a_system_directory_is_found_and_repaired() {
         carry_out(&host, &plan_of(&host, &format!("{parent}/app")).steps).unwrap();
         assert_eq!(exposure(), None);
         assert_eq!(nodes::find(&host)[0].state_dir, Path::new(state));
-        let is_removed = calls.all.borrow().last().unwrap().starts_with("rm ");
+        assert!(host.has(&Path::new(state).join("identity")));
+        let former = root.path().join(&parent[1..]).join(".app.pickbox");
+        let is_removed = !former.exists();
         assert_eq!(is_removed, parent == "/etc");
-        // The programs are only recorded, so this host looks as if it had been interrupted before `rm`.
-        fs::create_dir_all(root.path().join(&state[1..])).unwrap();
-        fs::write(root.path().join(&state[1..]).join("identity"), "").unwrap();
+        // As if it had been interrupted before the removal.
+        fs::create_dir_all(&former).unwrap();
+        fs::write(former.join("identity"), "").unwrap();
         let leftover = confinement::leftover(&host, &nodes::find(&host)[0]).map(|(_, fix)| fix);
         assert_eq!(leftover.as_deref(), is_removed.then_some("rm -r /etc/.app.pickbox"));
         assert!(plan_of(&host, &format!("{parent}/app")).steps.is_empty());
@@ -232,17 +234,28 @@ fn a_repair_that_fails_leaves_the_node_running_on_its_state() {
     set_up_by_0_2_0(root.path(), "/etc");
     let calls = Calls { fails: "systemctl daemon-reload", ..Calls::default() };
     calls.all.borrow_mut().push("systemctl restart pickboxd.service".to_owned());
-    let programs = |program: &str, words: &[&str]| {
-        if program == "cp" {
-            fs::write(root.path().join("var/lib/pickbox/state/identity"), "").unwrap();
-        }
-        calls.run(program, words)
-    };
+    let programs = |program: &str, words: &[&str]| calls.run(program, words);
     let host = Host::in_directory(root.path(), &programs);
     let before = (listing(root.path()), host.text("/etc/pickbox/pickbox.toml"));
     carry_out(&host, &plan_of(&host, "/etc/app").steps).unwrap_err();
     assert_eq!((listing(root.path()), host.text("/etc/pickbox/pickbox.toml")), before);
     assert_eq!(calls.all.borrow().last().unwrap(), "systemctl start --no-block pickboxd.service");
+}
+
+/// Source: SECURITY.md. Only root can give a link away, and only root is kept from following it.
+#[test]
+fn a_link_of_an_account_does_not_make_a_directory_of_root_the_folder() {
+    let (root, calls) = (root(), Calls::default());
+    let programs = |program: &str, words: &[&str]| calls.run(program, words);
+    let host = Host::in_directory(root.path(), &programs);
+    let link = root.path().join("srv/site");
+    fs::create_dir(root.path().join("srv/private")).unwrap();
+    std::os::unix::fs::symlink("private", &link).unwrap();
+    let is_given = std::os::unix::fs::lchown(&link, Some(4001), None).is_ok();
+    for line in ["/srv/site --bootstrap", "/srv/other --bootstrap --state-dir /srv/site/state"] {
+        assert_eq!(SetupRequest::parse(&host, &arguments(line)).is_err(), is_given, "{line}");
+    }
+    assert_eq!(host.make(Path::new("/srv/site/new"), (host::ROOT, 0o700)).is_err(), is_given);
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! `pickbox setup --undo`: stops the node for good. All files remain.
 
-use std::fs;
 use std::path::Path;
 
 use pickbox_host::exit::CliError;
+use pickbox_host::files::{self, Directory, PUBLIC_DIRECTORY};
 use pickbox_host::installed::instance::Instance;
 use pickbox_host::installed::mirrors::InstalledMirror;
 use pickbox_host::installed::{nodes, undone};
@@ -57,7 +57,8 @@ pub(super) fn mark(host: &Host<'_>, unit: &str) {
     let path = host.at(&undone::mark(unit));
     let directory = path.parent().unwrap_or(&path);
     // A full disk must not keep the admin from stopping a node.
-    if let Err(error) = fs::create_dir_all(directory).and_then(|()| fs::write(&path, "")) {
+    let made = Directory::create_all(directory, PUBLIC_DIRECTORY);
+    if let Err(error) = made.and_then(|_| files::replace(&path, b"", 0o644)) {
         say(format_args!(
             "Warning: cannot write {}: {error}. Alerts will report that {unit} is stopped until you repeat this command.",
             shell_path(&path)

@@ -140,5 +140,5 @@ fn state_directory(name: &str) -> Option<HookStateDirectory> {
         std::env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|it| it.is_absolute());
     let top = chosen.or_else(|| Some(std::env::home_dir()?.join(".local/state")))?;
     let directory = top.join("pickbox").join(name);
-    create_private(&directory).ok().map(|()| HookStateDirectory(directory))
+    create_private(&directory).ok().map(|_| HookStateDirectory(directory))
 }

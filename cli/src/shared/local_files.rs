@@ -1,12 +1,13 @@
 //! Local files that a command line names: the source of `put`, and the target of `get`.
 
-use std::fs::{self, File};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::PermissionsExt;
+use std::fs::File;
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use pickbox_admin::limits::LINE_BYTES_MAX;
 use pickbox_host::exit::CliError;
+use pickbox_host::files::{Inode, Replacement};
 use rustix::fs::Mode;
 
 /// Content to read.
@@ -62,61 +63,71 @@ pub(crate) fn read_short(path: Option<&Path>) -> Result<Vec<u8>, CliError> {
 #[derive(Debug)]
 pub(crate) struct Target {
     path: PathBuf,
-    /// The path until then; none for a device or a pipe, which is written directly.
-    part: Option<PathBuf>,
-    file: File,
+    sink: Sink,
+}
+
+#[derive(Debug)]
+enum Sink {
+    File(Replacement),
+    /// A device or a pipe, which is written directly.
+    Stream(File),
+}
+
+impl Sink {
+    fn open(path: &Path) -> io::Result<Self> {
+        let there = match Inode::open(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                return Replacement::begin(path, 0o666).map(Self::File);
+            }
+            other => other?,
+        };
+        let stat = there.metadata()?;
+        if !stat.is_file() {
+            return there.open_for_writing().map(Self::Stream);
+        }
+        // The new file is this user's, so it must not get the set-ID bits of another user's file.
+        let is_own = stat.uid() == rustix::process::geteuid().as_raw();
+        let mode = stat.mode() & if is_own { 0o7777 } else { 0o777 };
+        let new = Replacement::begin(path, mode)?;
+        new.set_mode(mode)?;
+        Ok(Self::File(new))
+    }
 }
 
 impl Target {
     pub(crate) fn create(path: &Path) -> Result<Self, CliError> {
-        let failed = || CliError::local(format!("Cannot write {}", path.display()));
-        let there = fs::metadata(path).ok();
-        if there.as_ref().is_some_and(|stat| !stat.is_file()) {
-            let file = File::options().write(true).open(path).map_err(failed())?;
-            return Ok(Self { path: path.to_owned(), part: None, file });
-        }
-        let mut name = std::ffi::OsString::from(".");
-        name.push(path.file_name().unwrap_or_default());
-        name.push(format!(".{}.part", std::process::id()));
-        let part = path.with_file_name(name);
-        let file = File::options().write(true).create_new(true).open(&part).map_err(failed())?;
-        if let Some(stat) = there {
-            file.set_permissions(stat.permissions()).map_err(failed())?;
-        }
-        Ok(Self { path: path.to_owned(), part: Some(part), file })
+        Ok(Self { path: path.to_owned(), sink: Sink::open(path).map_err(cannot_write(path))? })
     }
 
     /// Gives the complete file its name.
-    pub(crate) fn finish(mut self) -> Result<(), CliError> {
-        let Some(part) = self.part.take() else { return Ok(()) };
-        let renamed = self.file.sync_all().and_then(|()| fs::rename(&part, &self.path));
-        if renamed.is_err() {
-            self.part = Some(part);
-        }
-        renamed.map_err(CliError::local(format!("Cannot write {}", self.path.display())))
+    pub(crate) fn finish(self) -> Result<(), CliError> {
+        let Sink::File(new) = self.sink else { return Ok(()) };
+        new.finish(&[]).map_err(cannot_write(&self.path))
     }
+}
+
+fn cannot_write(path: &Path) -> impl FnOnce(io::Error) -> CliError + use<> {
+    CliError::local(format!("Cannot write {}", path.display()))
 }
 
 impl Write for Target {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.file.write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.file.flush()
-    }
-}
-
-impl Drop for Target {
-    fn drop(&mut self) {
-        if let Some(part) = &self.part {
-            let _ = fs::remove_file(part);
+        match &mut self.sink {
+            Sink::File(new) => new.write(bytes),
+            Sink::Stream(file) => file.write(bytes),
         }
+    }
+
+    /// Nothing is buffered.
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

@@ -1,9 +1,11 @@
 //! A file that names the process group of a running command, so that a later process can end what is left of it.
 
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
+use pickbox_host::files::{self, Directory, PRIVATE_FILE};
 use rustix::process::RawPid;
 
 use crate::processes::{ProcessGroups, ProcessStat};
@@ -40,7 +42,10 @@ impl GroupMarker {
         let ProcessStat { session, started, .. } =
             ProcessStat::of(guard).ok_or_else(|| io::Error::other("/proc cannot be read"))?;
         let line = format!("{}{guard} {session} {started}\n", boot());
-        fs::write(path, &line)?;
+        let (directory, name) = Directory::around(path)?;
+        // It is usually missing. The new one need not be durable, since no group outlives the boot.
+        let _ = directory.remove_file(name);
+        directory.create(name, PRIVATE_FILE)?.write_all(line.as_bytes())?;
         Ok(Self { path: path.to_owned(), line })
     }
 
@@ -48,7 +53,7 @@ impl GroupMarker {
     pub(super) fn remove(&self) {
         if fs::read_to_string(&self.path).is_ok_and(|line| line == self.line) {
             // If it stays, the next run ends what this one left in the background.
-            let _ = fs::remove_file(&self.path);
+            let _ = files::remove_file(&self.path);
         }
     }
 }

@@ -1,7 +1,9 @@
 //! Reads the files of this host, or of a directory that takes its place in tests.
 
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use crate::files;
 
 /// The files below a root directory.
 #[derive(Debug)]
@@ -50,7 +52,18 @@ impl HostFiles {
         names
     }
 
-    /// The path without links, as far as it is there.
+    /// The path without links, as far as it is there, for a place that root is going to change.
+    ///
+    /// # Errors
+    /// If it has a symlink that root does not follow.
+    pub fn resolve(&self, path: &Path) -> io::Result<PathBuf> {
+        let real = files::resolve(&self.at(path))?;
+        Ok(real
+            .strip_prefix(&self.root)
+            .map_or_else(|_| path.to_owned(), |it| Path::new("/").join(it)))
+    }
+
+    /// The path without links, as far as it is there. It follows any link, so it is only for comparing paths.
     #[must_use]
     pub fn without_links(&self, path: &Path) -> PathBuf {
         let found = path.ancestors().find_map(|place| {

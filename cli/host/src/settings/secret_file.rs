@@ -1,9 +1,10 @@
 //! Files that hold a secret: read only if nobody else has access, and written so that nobody else has.
 
+use std::ffi::OsStr;
 use std::fmt;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read, Write as _};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt as _};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use pickbox_raft::terminal::shell_path;
@@ -11,6 +12,7 @@ use pickbox_raft::token::{LINE_BYTES_MAX, Token};
 use zeroize::Zeroizing;
 
 use crate::exit::{AnyError, CliError};
+use crate::files::{Directory, PRIVATE_FILE};
 use crate::text::text_input;
 
 /// Longest secret file in bytes. A larger one is probably the wrong file.
@@ -78,6 +80,8 @@ pub fn plain(bytes: Vec<u8>) -> Vec<u8> {
 #[derive(Debug)]
 pub struct NewFile<'a> {
     path: &'a Path,
+    directory: Directory,
+    name: &'a OsStr,
     file: File,
 }
 
@@ -87,14 +91,14 @@ impl<'a> NewFile<'a> {
     /// # Errors
     /// When the name is taken, or the file cannot be made.
     pub fn create(path: &'a Path) -> Result<Self, CliError> {
-        let file = File::options().write(true).create_new(true).mode(0o600).open(path);
-        let advice = if path.exists() && file.is_err() {
-            " (remove it, or choose another name)"
-        } else {
-            ""
-        };
-        let file = file.map_err(CliError::local(cannot_write(path) + advice))?;
-        Ok(Self { path, file })
+        let (directory, name) =
+            Directory::around(path).map_err(CliError::local(cannot_write(path)))?;
+        let file = directory.create(name, PRIVATE_FILE).map_err(|error| {
+            let is_taken = error.kind() == io::ErrorKind::AlreadyExists;
+            let advice = if is_taken { " (remove it, or choose another name)" } else { "" };
+            CliError::local(cannot_write(path) + advice)(error)
+        })?;
+        Ok(Self { path, directory, name, file })
     }
 
     /// Writes the secret durably.
@@ -103,12 +107,14 @@ impl<'a> NewFile<'a> {
     /// When the disk is full or failed.
     pub fn write(mut self, secret: &str) -> Result<(), CliError> {
         let written = self.file.write_all(secret.as_bytes()).and_then(|()| self.file.sync_all());
-        written.map_err(CliError::local(cannot_write(self.path)))
+        written
+            .and_then(|()| self.directory.sync())
+            .map_err(CliError::local(cannot_write(self.path)))
     }
 
     /// Removes the file again, which is still empty.
     pub fn discard(self) {
-        let _ = fs::remove_file(self.path);
+        let _ = self.directory.remove_file(self.name);
     }
 }
 

@@ -6,18 +6,19 @@
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use pickbox_daemon::joining;
+use pickbox_host::files::{Directory, PRIVATE_DIRECTORY, PRIVATE_FILE};
 use pickbox_host::installed::mark::adviser_of;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::folder::Folder;
 use pickbox_store::ignored::OWN;
 use rustix::fs::{
-    CWD, Mode, OFlags, RenameFlags, XattrFlags, ioctl_ficlone, ioctl_getflags, open, renameat_with,
-    setxattr, statfs, statvfs,
+    Mode, OFlags, RenameFlags, XattrFlags, fsetxattr, ioctl_ficlone, ioctl_getflags, open,
+    renameat_with, statfs, statvfs,
 };
 
 use super::{Check, attributes};
@@ -180,17 +181,24 @@ fn judge_space(free: u64, percent: u64, place: &Path) -> Check {
 }
 
 /// A directory for experiments, which is removed in the end.
-struct ScratchDir(PathBuf);
+struct ScratchDir {
+    parent: Directory,
+    name: String,
+    directory: Directory,
+}
 
 impl ScratchDir {
     fn open(place: &Path) -> io::Result<Self> {
-        let path = place.join(format!("{OWN}.doctor.{}", std::process::id()));
-        fs::create_dir(&path)?;
-        Ok(Self(path))
+        let (parent, name) =
+            (Directory::open(place)?, format!("{OWN}.doctor.{}", std::process::id()));
+        let (directory, true) = parent.make(&name, PRIVATE_DIRECTORY)? else {
+            return Err(io::ErrorKind::AlreadyExists.into());
+        };
+        Ok(Self { parent, name, directory })
     }
 
     fn file(&self, name: &str) -> io::Result<File> {
-        File::create(self.0.join(name))
+        self.directory.create(name, PRIVATE_FILE)
     }
 
     fn checks(&self) -> Vec<Check> {
@@ -206,8 +214,7 @@ impl ScratchDir {
 
     fn attributes(&self) -> Check {
         let set = |name: &str| {
-            self.file(name)?;
-            let value = setxattr(self.0.join(name), "user.pickbox", b"x", XattrFlags::empty());
+            let value = fsetxattr(self.file(name)?, "user.pickbox", b"x", XattrFlags::empty());
             value.map_err(io::Error::from)
         };
         match set("attributes") {
@@ -227,8 +234,9 @@ impl ScratchDir {
         let swap = || {
             self.file("one")?;
             self.file("other")?;
-            let (one, other) = (self.0.join("one"), self.0.join("other"));
-            renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE).map_err(io::Error::from)
+            let directory = self.directory.file()?;
+            renameat_with(&directory, "one", &directory, "other", RenameFlags::EXCHANGE)
+                .map_err(io::Error::from)
         };
         match swap() {
             Ok(()) => Check::ok("exchange of files", "supported"),
@@ -245,7 +253,6 @@ impl ScratchDir {
         let clone = || {
             let mut source = self.file("source")?;
             source.write_all(&[7; 4096])?;
-            let source = File::open(self.0.join("source"))?;
             ioctl_ficlone(self.file("clone")?, source).map_err(io::Error::from)
         };
         match clone() {
@@ -258,17 +265,18 @@ impl ScratchDir {
     }
 
     fn unnamed(&self) -> Check {
-        match open(&self.0, OFlags::TMPFILE | OFlags::WRONLY, Mode::RUSR | Mode::WUSR) {
+        match open(self.directory.held(), OFlags::TMPFILE | OFlags::WRONLY, Mode::RUSR | Mode::WUSR)
+        {
             Ok(_) => Check::ok("files without a name", "supported"),
             Err(_) => Check::ok("files without a name", "not supported, and not required"),
         }
     }
 
     fn case(&self) -> Check {
-        let folds = File::open(&self.0).is_ok_and(|directory| {
+        let folds = self.directory.file().is_ok_and(|directory| {
             ioctl_getflags(directory).is_ok_and(|flags| flags.bits() & CASEFOLD != 0)
         });
-        let is_same = folds || self.file("case").is_ok() && self.0.join("CASE").exists();
+        let is_same = folds || self.file("case").is_ok() && self.directory.inode("CASE").is_ok();
         if !is_same {
             return Check::ok("case of names", "file names are case-sensitive");
         }
@@ -314,7 +322,10 @@ fn judge_latency(times: &[Duration]) -> Check {
 
 impl Drop for ScratchDir {
     fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
+        for name in self.directory.names().unwrap_or_default() {
+            let _ = self.directory.remove_file(name);
+        }
+        let _ = self.parent.remove_directory(&self.name);
     }
 }
 

@@ -1,12 +1,11 @@
 //! The directory of `export --to`.
 
-use std::fs::DirBuilder;
-use std::io::ErrorKind;
-use std::os::unix::fs::DirBuilderExt;
+use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use pickbox_copies::{HostUser, Shortfalls, TreeWriter, WriteError};
 use pickbox_host::exit::CliError;
+use pickbox_host::files::{Directory, PRIVATE_DIRECTORY};
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::folder::{Accounts, Folder};
 use pickbox_store::name::RelPath;
@@ -26,11 +25,9 @@ impl<'a> ExportDirectory<'a> {
     /// Creates the directory, or takes it if it is empty.
     pub(super) fn create(path: &'a Path, mapping: AccountMapping) -> Result<Self, CliError> {
         let create = || {
-            match DirBuilder::new().mode(0o700).create(path) {
-                Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
-                made => made.map_err(|error| WriteError::Disk(RelPath::root(), error))?,
-            }
-            TreeWriter::new(Folder::open(path)?, Accounts::of_host(mapping), HostUser::of_process())
+            let top =
+                open_or_create(path).map_err(|error| WriteError::Disk(RelPath::root(), error))?;
+            TreeWriter::new(top, Accounts::of_host(mapping), HostUser::of_process())
         };
         Ok(Self { path, writer: create().map_err(failed(path))? })
     }
@@ -61,6 +58,16 @@ impl TreeSink for ExportDirectory<'_> {
 
     fn finish(&mut self) -> Result<(), CliError> {
         self.writer.finish().map_err(failed(self.path))
+    }
+}
+
+fn open_or_create(path: &Path) -> io::Result<Folder> {
+    match Directory::open(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            let (parent, name) = Directory::around(path)?;
+            parent.make(name, PRIVATE_DIRECTORY)?.0.folder()
+        }
+        found => found?.folder(),
     }
 }
 

@@ -1,8 +1,8 @@
 //! `pickbox host apply`.
 
 use std::fs::File;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
@@ -10,6 +10,7 @@ use pickbox_admin::advice::Adviser;
 use pickbox_client::{folder_around, physical};
 use pickbox_hooks::registry::HookRegistry;
 use pickbox_host::exit::CliError;
+use pickbox_host::files;
 use pickbox_host::text::output::say;
 use pickbox_host::text::{duration, question};
 use pickbox_raft::clock;
@@ -178,7 +179,7 @@ impl ApplySetup {
 
 /// Keeps a second command away until the file is closed.
 fn lock() -> Result<File, CliError> {
-    let file = File::options().append(true).create(true).mode(0o600).open(LOCK);
+    let file = files::append(Path::new(LOCK));
     let file = file.map_err(CliError::local(format!("Cannot create {LOCK}")))?;
     file.try_lock().map_err(|_| {
         CliError::Cluster(

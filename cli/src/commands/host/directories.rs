@@ -1,19 +1,19 @@
 //! The directories that replication does not bring to a host: the top of a folder, and ignored ones such as a cache.
 
 use std::fmt;
-use std::fs::{self, File, Permissions};
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
+use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
 use pickbox_host::exit::CliError;
+use pickbox_host::files::{Directory, PRIVATE_DIRECTORY};
 use pickbox_raft::terminal::{shell_path, shell_word};
 use pickbox_setup::for_services::{make_directories, run_program};
 use pickbox_store::ignored::IGNORE_FILE;
 use serde::{Deserialize, Serialize};
 
 use crate::commands::hook::find_program;
-use crate::commands::service::{open_directory, private_directory};
+use crate::commands::service::open_directory;
 
 const MODE_BITS: u32 = 0o7777;
 const SAMPLE_NAMES: usize = 5;
@@ -52,7 +52,7 @@ pub(super) struct Ownership {
 }
 
 /// A field of the entry that getent(1) has for a name or a number.
-fn account_field(database: &str, key: &str, field: usize) -> Option<String> {
+pub(super) fn account_field(database: &str, key: &str, field: usize) -> Option<String> {
     run_program("getent", &[database, "--", key]).ok()?.split(':').nth(field).map(str::to_owned)
 }
 
@@ -62,11 +62,6 @@ fn account_number(database: &str, name: &str) -> Result<u32, CliError> {
     number.ok_or_else(|| {
         CliError::Cluster(format!("This host has no {kind} {}. Create it first.", shell_word(name)))
     })
-}
-
-/// A path by which another program finds an open directory, whatever other hosts do to its name.
-fn held(directory: &File) -> String {
-    format!("/proc/{}/fd/{}/.", std::process::id(), directory.as_raw_fd())
 }
 
 fn require_acl_tools() -> Result<(), CliError> {
@@ -88,10 +83,10 @@ impl Ownership {
         let mut acl = Vec::new();
         if ACL_ATTRIBUTES
             .iter()
-            .any(|name| rustix::fs::fgetxattr(&directory, *name, &mut [0_u8; 0]).is_ok())
+            .any(|name| rustix::fs::getxattr(directory.held(), *name, &mut [0_u8; 0]).is_ok())
         {
             require_acl_tools()?;
-            let place = held(&directory);
+            let place = directory.held_for_programs();
             let mut words = vec!["--omit-header", "--no-effective", &place];
             words.extend(is_numeric.then_some("--numeric"));
             acl.extend(run_program("getfacl", &words)?.split_whitespace().map(str::to_owned));
@@ -133,27 +128,27 @@ impl Ownership {
     pub(super) fn prepare(&self, path: &Path) -> Result<(), CliError> {
         make_directories(path)?;
         let directory = open_directory(path)?;
-        let narrowed = directory.metadata().and_then(|it| {
-            directory.set_permissions(Permissions::from_mode(it.mode() & self.mode.0))
-        });
+        let narrowed =
+            directory.metadata().and_then(|it| directory.set_mode(it.mode() & self.mode.0));
         narrowed.map_err(CliError::local(format!("Cannot change {}", shell_path(path))))
     }
 
-    pub(super) fn give(&self, path: &Path) -> Result<(), CliError> {
+    pub(super) fn give(&self, directory: &Directory) -> Result<(), CliError> {
         let (uid, gid) =
             (account_number("passwd", &self.owner)?, account_number("group", &self.group)?);
-        let (directory, failed) = (open_directory(path)?, || {
-            CliError::local(format!("Cannot change {}", shell_path(path)))
-        });
-        fchown(&directory, Some(uid), Some(gid)).map_err(failed())?;
+        let failed = || CliError::local(format!("Cannot change {}", shell_path(directory.path())));
+        directory.set_owner(uid, Some(gid)).map_err(failed())?;
         for name in ACL_ATTRIBUTES {
             // Most directories have none.
-            let _ = rustix::fs::fremovexattr(&directory, name);
+            let _ = rustix::fs::removexattr(directory.held(), name);
         }
         if !self.acl.is_empty() {
-            run_program("setfacl", &["--set", &self.acl.join(","), &held(&directory)])?;
+            run_program(
+                "setfacl",
+                &["--set", &self.acl.join(","), &directory.held_for_programs()],
+            )?;
         }
-        directory.set_permissions(Permissions::from_mode(self.mode.0)).map_err(failed())
+        directory.set_mode(self.mode.0).map_err(failed())
     }
 }
 
@@ -195,13 +190,19 @@ impl LocalDirectory {
     /// Creates it, unless the folder has changed so that this would add something to the cluster.
     pub(super) fn create(&self, top: &Path) -> Result<(), CliError> {
         let place = top.join(&self.path);
-        let is_missing = place.symlink_metadata().is_err()
-            && place.parent().is_some_and(|it| open_directory(it).is_ok());
-        if is_missing && ignored_by_name(top).contains(&self.path) {
-            private_directory(&place, 0)?;
-            self.rights.give(&place)?;
+        let (Some(Ok(parent)), Some(name)) =
+            (place.parent().map(open_directory), place.file_name())
+        else {
+            return Ok(());
+        };
+        if parent.inode(name).is_ok() || !ignored_by_name(top).contains(&self.path) {
+            return Ok(());
         }
-        Ok(())
+        let made = parent.make(name, PRIVATE_DIRECTORY);
+        match made.map_err(CliError::local(format!("Cannot create {}", shell_path(&place))))? {
+            (directory, true) => self.rights.give(&directory),
+            (_, false) => Ok(()),
+        }
     }
 }
 
@@ -211,12 +212,9 @@ fn is_below_top(path: &Path) -> bool {
 
 /// The paths that the ignore file at the top of a folder spells out. A wildcard stands for what programs create themselves.
 pub(super) fn ignored_by_name(top: &Path) -> Vec<PathBuf> {
-    let file = top.join(IGNORE_FILE);
-    if !file.symlink_metadata().is_ok_and(|it| it.is_file()) {
-        return Vec::new();
-    }
-    let text = pickbox_host::text::text_input::decode(&fs::read(file).unwrap_or_default())
-        .unwrap_or_default();
+    let bytes = Directory::open(top).and_then(|it| it.inode(IGNORE_FILE)?.read());
+    let text =
+        pickbox_host::text::text_input::decode(&bytes.unwrap_or_default()).unwrap_or_default();
     let lines = text
         .lines()
         .filter(|line| !line.starts_with(['#', '!']) && !line.contains(['*', '?', '[', '\\']));

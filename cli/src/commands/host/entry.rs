@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use pickbox_admin::StatusReport;
 use pickbox_admin::client::Target;
 use pickbox_client::ask::fetch_status;
-use pickbox_client::physical;
 use pickbox_client::preview::Preview;
 use pickbox_host::exit::CliError;
+use pickbox_host::files;
 use pickbox_host::settings::config::{SETTINGS_DIR, holds_state};
 use pickbox_raft::terminal::shell_path;
 use pickbox_raft::token::{Token, TokenKind};
@@ -68,6 +68,7 @@ impl<'a> FolderEntry<'a> {
         bootstrap: bool,
         flags: &'a HostFlags,
     ) -> Result<Self, CliError> {
+        let top = files::resolve(&saved.path).map_err(CliError::local("Cannot use it"))?;
         let installed = InstalledFolder::at(&saved.path);
         let status = installed.as_ref().and_then(|it| fetch_status(it.target()).ok());
         let presence = match (&installed, &status) {
@@ -118,7 +119,7 @@ impl<'a> FolderEntry<'a> {
                 .map_err(|why| CliError::Cluster(format!("Its token does not work: {why}.")))?;
             existing_files = setup.existing_files(preview);
         }
-        Ok(Self { saved, top: physical(&saved.path), entry, setup, existing_files })
+        Ok(Self { saved, top, entry, setup, existing_files })
     }
 
     /// The file that exists from before this host creates the cluster until the restore is complete. Without it, a repeated
@@ -148,7 +149,7 @@ impl<'a> FolderEntry<'a> {
         match stage {
             Some(stage) => write_file(&mark, stage.line()),
             None if self.saved.mirror || !mark.exists() => Ok(()),
-            None => fs::remove_file(&mark)
+            None => files::remove_file(&mark)
                 .map_err(CliError::local(format!("Cannot remove {}", shell_path(&mark)))),
         }
     }

@@ -1,14 +1,17 @@
 //! The files outside the folders that commands name, and an archive of them.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::{Component, Path, PathBuf};
 
 use pickbox_client::physical;
-use pickbox_hooks::state_directory::replace_file;
 use pickbox_host::exit::CliError;
+use pickbox_host::files::{self, Directory, PRIVATE_FILE};
 use pickbox_raft::terminal::shell_path;
+use tar::{Builder, Header};
+
+use super::directories::account_field;
 
 /// A new host makes its own files in these directories (file-hierarchy(7)).
 const VOLATILE: [&str; 6] = ["/dev", "/proc", "/run", "/sys", "/var/cache", "/var/log"];
@@ -61,7 +64,8 @@ pub(super) fn named_files(words: &[String], brings: &[PathBuf]) -> Vec<PathBuf> 
             |top: &Path| path.starts_with(top) || physical(&path).starts_with(physical(top));
         if !VOLATILE.iter().map(Path::new).chain(brings.iter().map(PathBuf::as_path)).any(is_within)
         {
-            files.extend((path.is_symlink() && !is_packaged(&path)).then(|| physical(&path)));
+            let has_target = path.is_symlink() && !is_packaged(&path);
+            files.extend(files::resolve(&path).ok().filter(|_| has_target));
             files.insert(path);
         }
     }
@@ -78,32 +82,75 @@ pub(super) fn can_be_copied(path: &Path) -> bool {
     !is_packaged(path) && !OF_MACHINE.iter().any(|it| path.starts_with(it))
 }
 
+/// Whether a file can be copied, and is not behind a symlink that root does not follow.
+pub(super) fn can_be_packed(path: &Path) -> bool {
+    can_be_copied(path) && files::resolve(path.parent().unwrap_or(path)).is_ok()
+}
+
 /// Writes a tar archive that only root can read.
 pub(super) fn archive(files: &[&Path], to: &Path) -> Result<(), CliError> {
     let mut entries = BTreeSet::new();
     for &file in files {
         // A secret may be private only through a directory above it.
         let is_private = |it: &&Path| it.metadata().is_ok_and(|it| it.mode() & OTHERS_ENTER == 0);
-        entries.extend(file.ancestors().filter(is_private).chain([file]));
+        entries.extend(
+            file.ancestors().filter(|it| it.file_name().is_some()).filter(is_private).chain([file]),
+        );
     }
-    let output = Command::new("tar")
-        .args(["--create", "--file=-", "--no-recursion", "--files-from=/dev/null", "--"])
-        .args(entries)
-        .output()
-        .map_err(CliError::local("Cannot run tar"))?;
-    if !output.status.success() {
-        return Err(CliError::Cluster(format!(
-            "The archive was not written: {}",
-            String::from_utf8_lossy(&output.stderr).trim()
-        )));
+    let mut archive = Builder::new(Vec::new());
+    for path in entries {
+        pack(&mut archive, path)
+            .map_err(CliError::local(format!("Cannot pack {}", shell_path(path))))?;
     }
-    replace_file(to, &output.stdout)
+    archive
+        .into_inner()
+        .and_then(|bytes| files::replace(to, &bytes, PRIVATE_FILE))
         .map_err(CliError::local(format!("Cannot write {}", shell_path(to))))
+}
+
+/// Adds a file, a symlink, or a directory without its contents.
+fn pack(archive: &mut Builder<Vec<u8>>, path: &Path) -> io::Result<()> {
+    let (parent, name) = Directory::around(path)?;
+    let inode = parent.inode(name)?;
+    let (found, mut header) = (inode.metadata()?, Header::new_gnu());
+    header.set_metadata(&found);
+    // The accounts may have other numbers on a new host. A name that is too long for the format is left out.
+    let account = |database, number: u32| account_field(database, &number.to_string(), 0);
+    let _ = header.set_username(&account("passwd", found.uid()).unwrap_or_default());
+    let _ = header.set_groupname(&account("group", found.gid()).unwrap_or_default());
+    let goes_up = path.components().any(|it| it == Component::ParentDir);
+    let path = if goes_up { inode.path() } else { path };
+    let path = path.strip_prefix("/").unwrap_or(path);
+    if found.is_symlink() {
+        return archive.append_link(&mut header, path, inode.target()?);
+    }
+    let bytes = if found.is_dir() { Vec::new() } else { inode.read()? };
+    header.set_size(bytes.len().try_into().map_err(io::Error::other)?);
+    archive.append_data(&mut header, path, bytes.as_slice())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_archive_has_links_as_links_and_the_directory_that_keeps_a_file_private() {
+        let directory = tempfile::tempdir().unwrap();
+        let top = directory.path().canonicalize().unwrap();
+        let [file, link, to] = ["file", "link", "files.tar"].map(|name| top.join(name));
+        Directory::open(&top).unwrap().set_mode(0o700).unwrap();
+        std::fs::write(&file, "text").unwrap();
+        std::os::unix::fs::symlink("file", &link).unwrap();
+        archive(&[&file, &link], &to).unwrap();
+        let mut packed = tar::Archive::new(std::fs::File::open(to).unwrap());
+        let found = packed.entries().unwrap().map(|entry| {
+            let entry = entry.unwrap();
+            let target = entry.link_name().unwrap().map(PathBuf::from);
+            (Path::new("/").join(entry.path().unwrap()), entry.size(), target)
+        });
+        let found: Vec<_> = found.filter(|it| it.0.starts_with(&top)).collect();
+        assert_eq!(found, [(top, 0, None), (file, 4, None), (link, 0, Some("file".into()))]);
+    }
 
     #[test]
     fn inputs_are_found_through_shells_and_flags_but_outputs_are_not() {

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use pickbox_client::physical;
 use pickbox_hooks::readers::files_naming;
+use pickbox_host::files::resolve;
 use pickbox_host::systemd::UnitProperties;
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::content_id::ContentId;
@@ -83,7 +84,7 @@ fn settings_of(unit: &str, naming: &[PathBuf], places: &[PathBuf]) -> BTreeSet<P
     let mut files: BTreeSet<_> = naming.iter().filter(|it| it.starts_with(&top)).cloned().collect();
     let below = subdirectories(&top).flat_map(|it| entries(&it));
     files.extend(below.filter(|it| it.is_symlink() && physical(it).starts_with(&top)));
-    files.extend(files.clone().iter().map(|it| physical(it)));
+    files.extend(files.clone().iter().filter_map(|it| resolve(it).ok()));
     // A web root may be a symlink into a folder.
     let texts: Vec<_> = files
         .iter()

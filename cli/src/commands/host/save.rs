@@ -8,8 +8,8 @@ use pickbox_client::ask::fetch_status;
 use pickbox_client::{physical, running_daemons};
 use pickbox_hooks::readers::files_naming;
 use pickbox_hooks::registry::{HookFiles, HookRegistry};
-use pickbox_hooks::state_directory::replace_file;
 use pickbox_host::exit::CliError;
+use pickbox_host::files::{self, PRIVATE_FILE};
 use pickbox_host::settings::config::SETTINGS_DIR;
 use pickbox_host::text::output::{say, show, show_json, show_text};
 use pickbox_raft::terminal::shell_path;
@@ -18,7 +18,7 @@ use pickbox_store::problem_kind::ProblemKind;
 use super::directories::{LocalDirectory, Ownership, ignored_by_name, sample_of};
 use super::file::{HostSetup, SavedFolder};
 use super::hooks::SavedHook;
-use super::outside::{archive, can_be_copied, named_files};
+use super::outside::{archive, can_be_packed, named_files};
 use super::programs::SavedProgram;
 use super::rules::SavedRules;
 use crate::commands::service::{SavedService, open_directory};
@@ -59,12 +59,12 @@ impl SaveSetup {
         let setup = survey()?;
         let text = setup.to_text()?;
         let (files, others): (Vec<_>, Vec<_>) =
-            setup.outside_files().into_iter().partition(|it| can_be_copied(it));
+            setup.outside_files().into_iter().partition(|it| can_be_packed(it));
         if let Some(to) = &packed {
             archive(&files, to)?;
         }
         if let Some(to) = &output {
-            replace_file(to, text.as_bytes())
+            files::replace(to, text.as_bytes(), PRIVATE_FILE)
                 .map_err(CliError::local(format!("Cannot write {}", shell_path(to))))?;
         }
         let to = match output {
@@ -98,6 +98,8 @@ fn listed(title: &str, paths: &[&Path]) -> String {
 fn destination(given: &Path) -> Result<PathBuf, CliError> {
     let path = std::path::absolute(given)
         .map_err(|_| CliError::Usage("The name of a file is empty.".to_owned()))?;
+    files::resolve(path.parent().unwrap_or(&path))
+        .map_err(CliError::local(format!("Cannot write {}", shell_path(&path))))?;
     let why = if path.symlink_metadata().is_ok_and(|it| !it.is_file()) {
         "it is not a regular file"
     } else if physical(&path).starts_with(SETTINGS_DIR) {

@@ -18,7 +18,7 @@ use super::directories::{LocalDirectory, Ownership};
 use super::entry::{Entry, FolderEntry, RestoreStage};
 use super::hooks::{RUNNER, SavedHook, run_all};
 use super::programs::SavedProgram;
-use crate::commands::service::{SavedData, SavedService, Transcript, has_entries};
+use crate::commands::service::{SavedData, SavedService, Transcript, has_entries, open_directory};
 use crate::shared::progress::with_progress;
 
 #[derive(Debug)]
@@ -136,7 +136,7 @@ impl Step<'_> {
                 folder.saved.cluster_wide.restore(&folder.target()?, &folder.status()?)?;
                 folder.reach(Some(RestoreStage::Services))
             }
-            Self::GiveTop(top, rights) => rights.give(top),
+            Self::GiveTop(top, rights) => rights.give(&open_directory(top)?),
             Self::MakeDirectory(top, directory) => directory.create(top),
             Self::AddHook(hook) | Self::ReplaceHook(hook) => hook.install(registry),
             Self::StartRunner => start_hook_runner().map(drop),

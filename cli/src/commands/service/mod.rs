@@ -16,7 +16,7 @@ use pickbox_host::exit::{CliError, Exit};
 
 pub(crate) use self::add::saved::{SavedData, SavedService};
 pub(crate) use self::dependents::{Departure, before_departure};
-pub(crate) use self::local::data::{has_entries, open_directory, private_directory};
+pub(crate) use self::local::data::{has_entries, open_directory};
 pub(crate) use self::transcript::Transcript;
 pub(crate) use self::withdraw::before_undo;
 

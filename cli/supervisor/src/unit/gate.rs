@@ -11,12 +11,13 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, symlink};
+use std::os::unix::fs::{DirBuilderExt, symlink};
 use std::path::{Path, PathBuf};
 
 use pickbox_host::exit::CliError;
+use pickbox_host::files::{self, Directory, PUBLIC_DIRECTORY};
 use pickbox_host::systemd::{STANDBY_DROP_IN, systemctl};
 use pickbox_host::text::output::say;
 use pickbox_raft::terminal::shell_path;
@@ -216,11 +217,6 @@ fn has_text(path: &Path, text: &str) -> bool {
 
 /// Writes a file in one step, and durably.
 fn write(path: &Path, text: &str, mode: u32) -> io::Result<()> {
-    let (directory, new) = (path.with_file_name(""), path.with_extension("new"));
-    fs::create_dir_all(&directory)?;
-    let mut file = File::options().write(true).create(true).truncate(true).mode(mode).open(&new)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(new, path)?;
-    File::open(directory)?.sync_all()
+    Directory::create_all(&path.with_file_name(""), PUBLIC_DIRECTORY)?;
+    files::replace(path, text.as_bytes(), mode)
 }

@@ -8,6 +8,7 @@ use pickbox_admin::status::MemberRole;
 use pickbox_admin::table::bytes_words;
 use pickbox_client::physical;
 use pickbox_host::exit::CliError;
+use pickbox_host::files;
 use pickbox_raft::terminal::shell_path;
 use pickbox_setup::for_services::check_data_directory;
 use pickbox_store::agreed::level::Level;
@@ -24,10 +25,6 @@ use crate::commands::service::local::note::Stage;
 use crate::commands::service::local::survey::{Survey, is_mount_point};
 use crate::commands::service::local::unit_files::{check_path, mount_unit};
 use crate::commands::service::local::units;
-
-/// The permissions with which a group or others enter a directory.
-const GROUP_ENTERS: u32 = 0o010;
-const OTHERS_ENTER: u32 = 0o001;
 
 fn refuse<T>(text: String) -> Result<T, CliError> {
     Err(CliError::Cluster(text))
@@ -59,7 +56,7 @@ impl Addition {
             self.check_data(&survey)?
         };
         if self.note.mount.is_some() && !self.is_restored {
-            self.check_privacy()?;
+            warnings.extend(self.check_privacy()?);
             warnings.extend(self.check_room(survey.bytes)?);
         }
         match self.status.members.iter().filter(|it| it.role == MemberRole::Voter).count() {
@@ -210,23 +207,6 @@ impl Addition {
         Ok(warnings)
     }
 
-    /// The data may be private only through a directory above it.
-    fn check_privacy(&self) -> Result<(), CliError> {
-        let lacks = |path: &Path, bits: u32| path.metadata().is_ok_and(|it| it.mode() & bits == 0);
-        let place = self.note.place();
-        let parent = place.parent().unwrap_or(&place);
-        let is_open = |path: &Path| path.exists() && !lacks(path, GROUP_ENTERS | OTHERS_ENTER);
-        match self.data.ancestors().skip(1).find(|it| lacks(it, OTHERS_ENTER)) {
-            Some(private) if is_open(parent) && is_open(&self.data) => refuse(format!(
-                "{} keeps other users away from the data, but {} would not. Run `chmod go= {}` first.",
-                private.display(),
-                parent.display(),
-                shell_path(&self.data)
-            )),
-            _ => Ok(()),
-        }
-    }
-
     /// Every member stores the data, whether it runs the service or not.
     fn check_room(&self, bytes: u64) -> Result<Vec<String>, CliError> {
         let mut warnings = Vec::new();
@@ -253,11 +233,12 @@ impl Addition {
     }
 }
 
-/// The directory that `--data` leads to.
+/// The directory that `--data` leads to. The service's account may own the directory above it, and plant a link there.
 pub(super) fn data_directory(given: &Path) -> Result<PathBuf, CliError> {
     let absolute = std::path::absolute(given)
         .map_err(|_| CliError::Usage("--data needs the path of a directory.".to_owned()))?;
-    let data: PathBuf = physical(&absolute).components().collect();
+    let data = files::resolve(&absolute)
+        .map_err(CliError::local(format!("Cannot use {}", absolute.display())))?;
     check_path(&data)?;
     check_data_directory(&data)?;
     match data.ancestors().find(|it| it.symlink_metadata().is_ok()) {

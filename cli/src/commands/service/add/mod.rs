@@ -2,6 +2,7 @@
 
 mod checks;
 mod placement;
+mod privacy;
 pub(super) mod saved;
 mod steps;
 mod unit_check;
@@ -106,6 +107,8 @@ struct Addition {
     settings: String,
     /// Whether the first host takes the data that is in the folder already, from a backup.
     is_restored: bool,
+    /// Whether the admin has passed `--folder`.
+    is_folder_chosen: bool,
     timeout: Duration,
 }
 
@@ -145,7 +148,8 @@ impl AddService {
             placement.note.units.disable()?;
         }
         let settings = settings::text(name, &placement.note.place(), self.flags());
-        Addition::new(placement, data, settings, self.timeout)
+        let addition = Addition::new(placement, data, settings, self.timeout)?;
+        Ok(Addition { is_folder_chosen: shared.chooses_node(), ..addition })
     }
 
     fn flags(&self) -> OwnFlags {
@@ -180,6 +184,7 @@ impl Addition {
             data,
             settings,
             is_restored: false,
+            is_folder_chosen: false,
             timeout,
         })
     }

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use pickbox_client::SharedFlags;
 use pickbox_host::exit::CliError;
+use pickbox_host::installed::service_place::SERVICES;
 use pickbox_host::text::subject;
 use pickbox_store::name::{Name, RelPath};
 use pickbox_store::services::{ServiceOrder, ServiceRecord};
@@ -12,9 +13,6 @@ use crate::commands::service::local::data::has_entries;
 use crate::commands::service::local::node::LocalNode;
 use crate::commands::service::local::note::{Note, Stage};
 use crate::commands::service::local::units::Units;
-
-/// The directory of the folder that gets the data of new services.
-const SERVICES: &str = "services";
 
 /// Where a service is, or will be.
 #[derive(Debug)]

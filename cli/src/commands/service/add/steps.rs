@@ -125,10 +125,11 @@ impl Addition {
             return staging.discard();
         }
         data::require_unused(&self.data)?;
-        if self.data.exists() { staging.fill(&self.data) } else { staging.fill_empty() }?;
+        if self.data.exists() { staging.fill(&self.data) } else { staging.fill_empty().map(drop) }?;
         // The service comes in through its mount. Others must not: the folder may even be a web root.
-        data::private_directory(place.parent().unwrap_or(&place), self.daemon_uid())?;
-        staging.publish(&place)
+        let holder = data::private_directory(place.parent().unwrap_or(&place), self.daemon_uid())?;
+        self.require_private(&holder.held().join("."))?;
+        staging.publish_in(&holder, place.file_name().unwrap_or_default())
     }
 
     fn clear_mount_point(&self) -> Result<(), CliError> {

@@ -1,60 +1,77 @@
 //! Copies a service's data into the folder and out of it. A copy gets its name only when it is complete and durable.
 
-use std::fs::{self, DirBuilder, File};
+use std::ffi::OsStr;
+use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, fchown};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use pickbox_admin::table::bytes_words;
 use pickbox_host::exit::CliError;
-use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, mkdirat, openat2, renameat, statvfs, syncfs};
-use rustix::io::Errno;
+use pickbox_host::files::{Directory, PRIVATE_DIRECTORY};
+use pickbox_setup::for_services::run_program;
+use rustix::fs::statvfs;
+use rustix::process::geteuid;
 
-use super::{cannot, sync_parent};
+use super::cannot;
 use crate::shared::open_files::written_below;
 
 /// The name of the copy in a staging directory.
 const COPY: &str = "data";
 
 /// Opens a directory without following any symlink: other hosts and users may control parts of the path.
-pub(crate) fn open_directory(path: &Path) -> Result<File, CliError> {
-    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    match openat2(CWD, path, flags, Mode::empty(), ResolveFlags::NO_SYMLINKS) {
-        Err(Errno::LOOP) => Err(CliError::Cluster(format!(
-            "{} is a symlink or lies behind one, so it is not used. Put a real directory there.",
-            path.display()
-        ))),
-        other => other.map(File::from).map_err(cannot("open", path)),
-    }
+pub(crate) fn open_directory(path: &Path) -> Result<Directory, CliError> {
+    Directory::open_exact(path).map_err(cannot("open", path))
+}
+
+/// Opens the directory above a path in the same way, and returns the last name too.
+fn around(path: &Path) -> Result<(Directory, &OsStr), CliError> {
+    Ok((open_directory(path.parent().unwrap_or(path))?, path.file_name().unwrap_or_default()))
 }
 
 /// Opens a directory, which is created for this owner alone if it is missing.
-pub(crate) fn private_directory(path: &Path, owner: u32) -> Result<File, CliError> {
-    let parent = open_directory(path.parent().unwrap_or(path))?;
-    match mkdirat(&parent, path.file_name().unwrap_or_default(), Mode::RWXU) {
-        Err(Errno::EXIST) => return open_directory(path),
-        other => other.map_err(cannot("create", path))?,
+pub(crate) fn private_directory(path: &Path, owner: u32) -> Result<Directory, CliError> {
+    let (parent, name) = around(path)?;
+    match parent.make(name, PRIVATE_DIRECTORY) {
+        Ok((made, true)) => {
+            made.set_owner(owner, None).map(|()| made).map_err(cannot("create", path))
+        }
+        Ok((found, false)) => Ok(found),
+        // This has the better message for a symlink.
+        Err(error) if error.kind() == ErrorKind::NotADirectory => open_directory(path),
+        Err(error) => Err(cannot("create", path)(error)),
     }
-    let directory = open_directory(path)?;
-    fchown(&directory, Some(owner), None)
-        .and_then(|()| parent.sync_all())
-        .map_err(cannot("create", path))?;
-    Ok(directory)
 }
 
-/// The same, but it refuses a directory that another user has put there.
-fn own_directory(path: &Path) -> Result<File, CliError> {
-    let user = rustix::process::geteuid().as_raw();
-    let directory = private_directory(path, user)?;
-    if directory.metadata().map_err(cannot("read", path))?.uid() != user {
+/// Whether a directory is this user's, and nobody else can put anything into it.
+fn is_own(found: &fs::Metadata) -> bool {
+    found.is_dir() && found.uid() == geteuid().as_raw() && found.mode() & 0o022 == 0
+}
+
+/// Like [`private_directory`], but it refuses a directory that another user has put there.
+fn own_directory(path: &Path) -> Result<Directory, CliError> {
+    let directory = private_directory(path, geteuid().as_raw())?;
+    if !is_own(&directory.metadata().map_err(cannot("read", path))?) {
         return Err(CliError::Cluster(format!(
-            "{} belongs to another user. Move it away.",
+            "{} belongs to another user, or others can write to it. Move it away.",
             path.display()
         )));
     }
     Ok(directory)
+}
+
+/// Mounts a directory at another. mount(8) gets both as descriptors, since it would follow a symlink in their paths.
+pub(crate) fn bind(place: &Path, point: &Path) -> Result<(), CliError> {
+    let (source, target) = (open_directory(place)?, open_directory(point)?);
+    let [from, to] = [&source, &target].map(Directory::held_for_programs);
+    run_program("mount", &["--no-canonicalize", "--bind", &from, &to])?;
+    if is_same_directory(&source.held(), &open_directory(point)?.held()) {
+        return Ok(());
+    }
+    Err(CliError::Cluster(format!(
+        "{} was renamed while it was being mounted. Stop the program that does that.",
+        point.display()
+    )))
 }
 
 pub(crate) fn is_same_directory(one: &Path, other: &Path) -> bool {
@@ -98,21 +115,26 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     text.into()
 }
 
-/// A place for the former contents of a directory. Its parent is private, since a web server may serve what is around.
-fn aside(directory: &Path, number: usize) -> PathBuf {
-    let count = if number == 1 { String::new() } else { format!("-{number}") };
-    with_suffix(directory, &format!(".before-pickbox{count}"))
-        .join(directory.file_name().unwrap_or_default())
+/// The places for former contents of a directory. The parent of each is private, since a web server may serve what is
+/// around. A name that another user has taken is passed over.
+fn aside_places(directory: &Path) -> impl Iterator<Item = PathBuf> {
+    let holders = (1..usize::MAX).map(|number| {
+        let count = if number == 1 { String::new() } else { format!("-{number}") };
+        with_suffix(directory, &format!(".before-pickbox{count}"))
+    });
+    holders
+        .filter(|holder| holder.symlink_metadata().map_or(true, |it| is_own(&it)))
+        .map(|holder| holder.join(directory.file_name().unwrap_or_default()))
 }
 
 /// Where contents of a directory were set aside, the oldest first.
 pub(crate) fn asides(directory: &Path) -> Vec<PathBuf> {
-    (1..usize::MAX).map(|number| aside(directory, number)).take_while(|it| it.exists()).collect()
+    aside_places(directory).take_while(|it| it.symlink_metadata().is_ok()).collect()
 }
 
 /// Where [`set_aside`] would put a directory.
 pub(crate) fn next_aside(directory: &Path) -> PathBuf {
-    aside(directory, asides(directory).len() + 1)
+    aside_places(directory).find(|it| it.symlink_metadata().is_err()).unwrap_or_default()
 }
 
 /// Moves a directory out of the way, unless it is empty or missing.
@@ -120,13 +142,18 @@ pub(crate) fn set_aside(directory: &Path) -> Result<(), CliError> {
     if !has_entries(directory) {
         return Ok(());
     }
-    let to = next_aside(directory);
-    let (holder, name) =
-        (own_directory(to.parent().unwrap_or(&to))?, to.file_name().unwrap_or_default());
-    let parent = open_directory(directory.parent().unwrap_or(directory))?;
-    renameat(parent, name, holder, name).map_err(cannot("move", directory))?;
-    sync_parent(&to)?;
-    sync_parent(directory)
+    let (to, (parent, name)) = (next_aside(directory), around(directory)?);
+    let holder = own_directory(to.parent().unwrap_or(&to))?;
+    move_durably((&parent, name), (&holder, name)).map_err(cannot("move", directory))
+}
+
+fn move_durably(
+    (from, name): (&Directory, &OsStr),
+    (to, new_name): (&Directory, &OsStr),
+) -> io::Result<()> {
+    from.rename(name, to, new_name)?;
+    to.sync()?;
+    from.sync()
 }
 
 /// A private directory in which a copy is made.
@@ -141,16 +168,14 @@ impl Staging {
 
     /// Copies a directory with its owners, permissions, attributes, holes and hard links. An earlier copy is dropped.
     pub(crate) fn fill(&self, from: &Path) -> Result<(), CliError> {
-        self.discard()?;
-        let (source, staging) = (open_directory(from)?, own_directory(&self.0)?);
-        copy(&source, &staging).map_err(cannot("copy", from))
+        open_directory(from)?.copy_to(&self.fill_empty()?).map_err(cannot("copy", from))
     }
 
     /// Makes the copy of a directory that does not exist yet.
-    pub(crate) fn fill_empty(&self) -> Result<(), CliError> {
+    pub(crate) fn fill_empty(&self) -> Result<Directory, CliError> {
         self.discard()?;
-        own_directory(&self.0)?;
-        DirBuilder::new().mode(0o700).create(self.0.join(COPY)).map_err(cannot("write", &self.0))
+        let made = own_directory(&self.0)?.make(COPY, PRIVATE_DIRECTORY);
+        Ok(made.map_err(cannot("write", &self.0))?.0)
     }
 
     pub(crate) fn has_copy(&self) -> bool {
@@ -159,10 +184,14 @@ impl Staging {
 
     /// Gives the copy its name. That replaces at most an empty directory.
     pub(crate) fn publish(&self, to: &Path) -> Result<(), CliError> {
-        let parent = open_directory(to.parent().unwrap_or(to))?;
-        renameat(own_directory(&self.0)?, COPY, parent, to.file_name().unwrap_or_default())
-            .map_err(cannot("create", to))?;
-        sync_parent(to)?;
+        let (parent, name) = around(to)?;
+        self.publish_in(&parent, name)
+    }
+
+    /// The same for a name in an open directory.
+    pub(crate) fn publish_in(&self, parent: &Directory, name: &OsStr) -> Result<(), CliError> {
+        move_durably((&own_directory(&self.0)?, COPY.as_ref()), (parent, name))
+            .map_err(cannot("create", &parent.path().join(name)))?;
         self.discard()
     }
 
@@ -170,30 +199,14 @@ impl Staging {
         if self.0.symlink_metadata().is_err_and(|it| it.kind() == ErrorKind::NotFound) {
             return Ok(());
         }
-        // The `cp` of a command that was killed holds this lock until it ends.
-        let locked = own_directory(&self.0)?.lock();
-        locked.and_then(|()| fs::remove_dir_all(&self.0)).map_err(cannot("remove", &self.0))
+        let (staging, (parent, name)) = (own_directory(&self.0)?, around(&self.0)?);
+        // Only the copy is removed: another user may have given this name to any directory beside it.
+        let removed = match staging.remove_tree(COPY) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            other => other,
+        };
+        removed.and_then(|()| parent.remove_directory(name)).map_err(cannot("remove", &self.0))
     }
-}
-
-/// `cp` gets both directories as descriptors, so it follows no symlink that has appeared in their paths since.
-fn copy(source: &File, staging: &File) -> io::Result<()> {
-    staging.lock()?;
-    let output = Command::new("cp")
-        // With --archive alone, attributes that cannot be stored are dropped silently.
-        .args(["--archive", "--preserve=xattr", "--reflink=auto", "--no-target-directory", "."])
-        .arg(format!("/proc/self/fd/0/{COPY}"))
-        .current_dir(format!("/proc/self/fd/{}", source.as_raw_fd()))
-        .stdin(staging.try_clone()?)
-        .output()?;
-    if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr)
-            .replace(&format!("/proc/self/fd/0/{COPY}/"), "");
-        return Err(io::Error::other(
-            said.lines().next().map_or(output.status.to_string(), str::to_owned),
-        ));
-    }
-    Ok(syncfs(staging)?)
 }
 
 #[cfg(test)]
@@ -221,5 +234,21 @@ mod tests {
             .collect();
         assert_eq!(kept, [[true, false], [false, true]]);
         assert!(!staging.0.exists());
+    }
+
+    #[test]
+    fn links_beside_the_data_are_passed_over_or_refused() {
+        let top = tempfile::tempdir().unwrap();
+        let [data, closed] =
+            ["data", "closed"].map(|it| top.path().canonicalize().unwrap().join(it));
+        fs::create_dir_all(data.join("old")).unwrap();
+        fs::create_dir_all(closed.join("data/secret")).unwrap();
+        for suffix in [".before-pickbox", ".pickbox-copy"] {
+            std::os::unix::fs::symlink(&closed, with_suffix(&data, suffix)).unwrap();
+        }
+        assert!(Staging::beside(&data).discard().is_err() && asides(&data).is_empty());
+        set_aside(&data).unwrap();
+        assert_eq!(asides(&data), [with_suffix(&data, ".before-pickbox-2").join("data")]);
+        assert!(closed.join("data/secret").exists());
     }
 }

@@ -8,12 +8,12 @@ pub(super) mod survey;
 pub(super) mod unit_files;
 pub(super) mod units;
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use pickbox_host::exit::CliError;
+use pickbox_host::files;
 use pickbox_store::services::is_service_name;
 
 /// The name of a service, from a word that may end with `.service`.
@@ -50,8 +50,7 @@ pub(super) fn require_systemd() -> Result<(), CliError> {
 /// Keeps other commands away from a service of this host until the file is closed.
 pub(super) fn lock(name: &str) -> Result<File, CliError> {
     let path = Path::new("/run").join(format!("pickbox-service-{name}.lock"));
-    let file = File::options().append(true).create(true).mode(0o600).open(&path);
-    let file = file.map_err(cannot("create", &path))?;
+    let file = files::append(&path).map_err(cannot("create", &path))?;
     file.try_lock().map_err(|_| {
         CliError::Cluster(format!(
             "Another command is adding or removing {name} on this host. Wait until it has ended."
@@ -67,14 +66,8 @@ fn cannot<E: Into<io::Error>>(verb: &str, path: &Path) -> impl FnOnce(E) -> CliE
 
 /// Removes a file if it exists.
 fn remove_file(path: &Path) -> Result<(), CliError> {
-    match fs::remove_file(path) {
+    match files::remove_file(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         other => other.map_err(cannot("remove", path)),
     }
-}
-
-/// Makes the names in the directory of a path durable.
-fn sync_parent(path: &Path) -> Result<(), CliError> {
-    let parent = path.parent().unwrap_or(path);
-    File::open(parent).and_then(|it| it.sync_all()).map_err(cannot("sync", parent))
 }

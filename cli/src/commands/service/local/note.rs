@@ -8,6 +8,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use pickbox_host::exit::CliError;
+use pickbox_host::files;
 use pickbox_host::installed::host_files::HostFiles;
 use pickbox_setup::for_services::write_file;
 use pickbox_store::name::RelPath;
@@ -16,7 +17,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::node::LocalNode;
 use super::unit_files::UNITS;
 use super::units::Units;
-use super::{cannot, remove_file, service_name, settings, sync_parent};
+use super::{cannot, remove_file, service_name, settings};
 
 /// No daemon can write here.
 const NOTES: &str = "/etc/pickbox/services";
@@ -99,16 +100,14 @@ impl Note {
         let path = path_of(&self.units.name);
         let text = serde_json::to_string_pretty(self).map_err(cannot("write", &path))?;
         sync_units()?;
-        write_file(&path, &(text + "\n"))?;
-        sync_parent(&path)?;
-        sync_parent(Path::new(NOTES))
+        write_file(&path, &(text + "\n"))
     }
 
     pub(crate) fn delete(&self) -> Result<(), CliError> {
         sync_units()?;
         remove_file(&path_of(&self.units.name))?;
         // It stays while it has other notes.
-        let _ = fs::remove_dir(NOTES);
+        let _ = files::remove_directory(Path::new(NOTES));
         sync_units()
     }
 }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use pickbox_client::physical;
 use pickbox_host::exit::CliError;
+use pickbox_host::files::Directory;
 use pickbox_store::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE, Ignored, RuleRef, Rules};
 use pickbox_store::name::{Name, RelPath};
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
@@ -81,9 +82,9 @@ fn unless_gone<T>(result: io::Result<T>, place: &Path) -> Result<Option<T>, CliE
 }
 
 fn add_rules(rules: &mut Ignored, directory: &RelPath, place: &Path) {
-    let file = place.join(IGNORE_FILE);
-    if file.symlink_metadata().is_ok_and(|it| it.is_file() && it.len() <= IGNORE_BYTES_MAX)
-        && let Ok(text) = fs::read(file)
+    if let Ok(file) = Directory::open_exact(place).and_then(|it| it.inode(IGNORE_FILE))
+        && file.metadata().is_ok_and(|it| it.len() <= IGNORE_BYTES_MAX)
+        && let Ok(text) = file.read()
     {
         *rules = rules.with_file(directory.clone(), Arc::new(Rules::parse(&text)));
     }

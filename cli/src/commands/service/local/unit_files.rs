@@ -1,15 +1,16 @@
 //! The mount unit and the drop-in files that give a service its directory. None of them needs a program of Pickbox.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use pickbox_host::exit::CliError;
+use pickbox_host::files;
 use pickbox_host::systemd::{STANDBY_DROP_IN, systemctl};
 use pickbox_setup::for_services::{command_word, quoted, run_program, write_file};
 
-use super::data::is_same_directory;
+use super::data::{bind, is_same_directory};
 use super::note::Note;
 use super::remove_file;
+use super::survey::is_mount_point;
 use super::units::turn_off;
 
 /// The directory of the admin's units.
@@ -85,11 +86,14 @@ impl Note {
             "{HEAD}Wants={unit}\nAfter={unit}\n[Service]\nExecStartPre=-{remount} {word}\n"
         );
         write_file(&drop_ins(&self.units.supervisor()).join(DROP_IN), &text)?;
-        systemctl(&["daemon-reload"])?;
         if !is_same_directory(&self.place(), point) {
-            systemctl(&["restart", &unit])?;
+            if is_mount_point(point) {
+                systemctl(&["stop", &unit])?;
+            }
+            bind(&self.place(), point)?;
         }
-        Ok(())
+        // With this, systemd also finds that the unit is mounted.
+        systemctl(&["daemon-reload"]).map(drop)
     }
 
     fn mount_text(&self, point: &Path) -> String {
@@ -97,7 +101,7 @@ impl Note {
         let mut text = format!("{HEAD}Description=Replicated data of {}\n", self.units.service());
         // Other hosts can put a symlink into the folder, and mount(8) would follow it.
         // RACE: one that arrives between this check and the mount is followed. The service refuses that mount, or else
-        // its supervisor refuses the link.
+        // its supervisor refuses the link. systemd checks the mount point in the same way, with the same race.
         for path in place.ancestors().take_while(|it| *it != self.folder) {
             text.extend(["AssertPathIsSymbolicLink=!", &bare(path), "\n"]);
         }
@@ -125,7 +129,7 @@ impl Note {
                 .iter()
                 .try_for_each(|it| remove_file(&directory.join(it)))?;
             // It stays if it has files of the admin.
-            let _ = fs::remove_dir(directory);
+            let _ = files::remove_directory(&directory);
         }
         systemctl(&["daemon-reload"]).map(drop)
     }

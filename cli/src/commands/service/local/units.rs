@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use pickbox_host::exit::CliError;
+use pickbox_host::files::Directory;
 use pickbox_host::systemd::{UnitProperties, systemctl};
 use pickbox_supervisor::{keep_sockets_in_use, sockets_in_use};
 use serde::{Deserialize, Serialize};
@@ -122,7 +122,10 @@ impl Units {
 
     fn restore_links(&self) -> Result<(), CliError> {
         let mut missing = self.links.iter().filter(|(link, _)| link.symlink_metadata().is_err());
-        missing.try_for_each(|(link, target)| symlink(target, link).map_err(cannot("create", link)))
+        missing.try_for_each(|(link, target)| {
+            let made = Directory::around(link).and_then(|(units, name)| units.link(name, target));
+            made.map_err(cannot("create", link))
+        })
     }
 
     /// Disables and stops the plain service.

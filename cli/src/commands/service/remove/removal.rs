@@ -1,10 +1,10 @@
 //! Carries out the removal of a service that this host has.
 
-use std::fs;
 use std::time::Duration;
 
 use pickbox_client::barrier::Barrier;
 use pickbox_host::exit::CliError;
+use pickbox_host::files;
 use pickbox_store::name::RelPath;
 use pickbox_store::services::{ServiceAction, ServiceOrder, ServiceRecord};
 
@@ -237,7 +237,7 @@ impl Removal {
             let staging = Staging::beside(point);
             if self.note.stage == Stage::Leaving {
                 // This removes only an empty mount point.
-                let _ = fs::remove_dir(point);
+                let _ = files::remove_directory(point);
             } else if staging.has_copy() {
                 data::set_aside(point)?;
                 staging.publish(point)?;
