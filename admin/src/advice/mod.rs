@@ -190,11 +190,12 @@ impl Adviser {
             }
             _ => words.join(" "),
         };
+        // Each `&&` is a part of its own, so that one without a command beside it gains no space.
         shell::words(line)
-            .split(|word| *word == "&&")
+            .chunk_by(|left, right| *left != "&&" && *right != "&&")
             .map(complete)
             .collect::<Vec<_>>()
-            .join(" && ")
+            .join(" ")
     }
 
     fn with_folder(&self, words: &[&str], place: Place<'_>) -> String {

@@ -44,6 +44,13 @@ fn a_command_gets_the_folder_of_the_host_that_it_is_for() {
 }
 
 #[test]
+fn an_operator_without_a_command_beside_it_gains_no_space() {
+    for text in ["`pickbox &&`", "`pickbox ls && && pickbox held`"] {
+        assert_eq!(Adviser::default().message(text), text);
+    }
+}
+
+#[test]
 fn an_address_and_a_token_serve_only_where_they_were_passed() {
     let route = Route::Address("web:9001".to_owned());
     let adviser = Adviser { route, token_file: Some("/t".into()), is_remote: true, ..adviser() };
