@@ -143,10 +143,13 @@ security-install: ## install cargo-deny, which `make security` uses, in target/t
 	scripts/cargo-tool deny --version
 
 ##@ Tests without daemons
-.PHONY: test coverage sim sim-hour model fuzz crash planted
+.PHONY: test properties coverage sim sim-hour model fuzz crash planted
 
-test: ## run the unit and property tests, and short runs of the simulators, the model checker and the fuzzers
+test: ## run the unit and property tests, and short runs of the simulators, the model checker and the fuzzers, always with the same seeds
 	$(LIST_SKIPS) cargo test --workspace --
+
+properties: ## run only the property tests, with new seeds (RUNS=1); SEED=1234 replays one
+	scripts/properties $(or $(SEED),$$(date +%s)) $(RUNS)
 
 coverage: ## run the tests of `make test` and report their coverage in target/llvm-cov/html
 	scripts/coverage

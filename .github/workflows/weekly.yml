@@ -54,6 +54,12 @@ jobs:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
       # It also fails if some request, fault or trial was never drawn.
       - run: make sim-hour
+  properties:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      - run: make properties RUNS=20
   demo:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
