@@ -276,7 +276,7 @@ test-service-add: $(if $(PACKAGE),,build) ## add and remove services on Debian c
 test-gitea: $(if $(PACKAGE),,build) ## give Gitea standbys on Debian containers, then reboot, upgrade and disconnect them (ROUNDS=10); needs root, and micromamba or GITEA=PROGRAM
 	ROUNDS=$(ROUNDS) GITEA=$(GITEA) tests/system/gitea "$(DEB)" $(dir $(BIN))gitea
 
-test-applications: $(if $(PICKBOX),,$(BUILT)) ## fail the host of Gitea, PostgreSQL, Redis and Prometheus under writes (APPS=redis FAULTS=25 FS="ext4 xfs" SEED=1 JOBS=2); needs root, and micromamba or GITEA=PROGRAM
+test-applications: $(if $(PICKBOX),,$(BUILT)) ## fail the host of Gitea, PostgreSQL, Redis, Prometheus and MariaDB under writes (APPS=redis FAULTS=25 ONLY=move FS="ext4 xfs" SEED=1 JOBS=2); needs root, and micromamba or GITEA=PROGRAM
 	PICKBOX=$(PROGRAM) tests/system/applications $(dir $(BIN))applications
 
 test-package-managers: $(BUILT) ## upgrade packages with pip, npm and Composer in a replicated folder, and undo each upgrade

@@ -19,6 +19,7 @@ require_words() {
 end_runs() {
   echo 1 >"$cgroups/cgroup.kill"
   within 60 find "$cgroups" -type d -delete 2>/dev/null
+  [[ ! ${blkio_groups-} ]] || within 60 find "$blkio_groups" -type d -delete 2>/dev/null
 }
 
 # Installs what all runs need. They end with this script.
@@ -39,7 +40,9 @@ prepare_runs() {
 apart() {
   local -x work cgroup
   work=$(mktemp -d -p "${TMPDIR:-/var/tmp}" "pickbox-$1-XXXXXX") && cgroup=$(mktemp -d -p "$cgroups") || return
-  if (echo "$BASHPID" >"$cgroup/cgroup.procs" && exec unshare --net --pid --mount-proc --kill-child "${@:2}" </dev/null); then
+  # A group with processes could not pass a controller on.
+  mkdir "$cgroup/script" || return
+  if (echo "$BASHPID" >"$cgroup/script/cgroup.procs" && exec unshare --net --pid --mount-proc --kill-child "${@:2}" </dev/null); then
     rm -rf "$work"
   else
     rm -f "$work"/*.img

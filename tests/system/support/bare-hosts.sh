@@ -7,6 +7,7 @@ declare -A keeper   # the parent of each host's first process
 declare -A init     # that process; with it all others end
 declare -A image    # the file behind each host's disk
 declare -A cpus     # the processors of a host, if it may not use all
+declare -A v1_group # a further control group for HOST/NAME of `launch`
 
 # From here on, changes to /etc and /usr/local/bin reach all hosts, but not this machine.
 make_system() {
@@ -38,6 +39,7 @@ new_host() {
 join_group() {
   mkdir -p "$cgroup/$1"
   echo "$BASHPID" >"$cgroup/$1/cgroup.procs"
+  [[ ! ${v1_group[$1]-} ]] || echo "$BASHPID" >"${v1_group[$1]}/cgroup.procs"
 }
 
 power_on() {
