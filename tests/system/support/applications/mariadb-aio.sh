@@ -7,4 +7,4 @@
 service+=(--innodb-linux-aio=aio)
 interface='Linux native AIO'
 
-prepare_host() { limit_writes "$1" 150; }
+prepare_host() { limit_writes "$1" 100; }

@@ -1,9 +1,11 @@
-# MariaDB with io_uring, its default. Each transaction records a payment and adds it to all rows of four of forty tables.
+# MariaDB with io_uring, its default. Each transaction records a payment, and may add it to all rows of four of forty tables.
 # InnoDB writes their pages later, with O_DIRECT and asynchronously, so their bytes change after the times of their files.
 # shellcheck shell=bash disable=SC2154,SC2034
 
 account=mysql
 tables=40 groups=10 rows=300
+# Each fault has a client of its own, which updates each table once. A second update would repair a copy with old pages.
+next_group=0
 innodb_flags=(--no-defaults "--datadir=$directory")
 # The default of 96 MiB would only make each cut slower.
 innodb_flags+=(--innodb-log-file-size=4M)
@@ -29,7 +31,7 @@ check_interface() {
 }
 
 initialise() {
-  local table statements='CREATE DATABASE bank; USE bank; CREATE TABLE payments (id bigint PRIMARY KEY);'
+  local table statements='CREATE DATABASE bank; USE bank; CREATE TABLE payments (id bigint PRIMARY KEY, paid_group int);'
   check_interface "$1"
   for ((table = 0; table < tables; table++)); do
     statements+="CREATE TABLE accounts$table (id int PRIMARY KEY, balance bigint, note char(200))
@@ -39,12 +41,13 @@ initialise() {
 }
 
 write() {
-  local table statements="USE bank; BEGIN; INSERT INTO payments VALUES ($2);"
-  for ((table = $2 % groups; table < tables; table += groups)); do
+  local table statements="USE bank; BEGIN; INSERT INTO payments VALUES ($2, $next_group);"
+  for ((table = next_group; next_group < groups && table < tables; table += groups)); do
     statements+="UPDATE accounts$table SET balance = balance + $2;"
   done
   sql "$1" "$statements COMMIT" || return
   acknowledge "$2"
+  next_group=$((next_group + 1))
 }
 
 stored_on() { sql "$1" 'SELECT id FROM bank.payments'; }
@@ -55,7 +58,7 @@ check() {
   check_interface "$1"
   for ((table = 0; table < tables; table++)); do
     statements+="SELECT concat($rows - count(*), ' rows of accounts$table') FROM accounts$table
-      WHERE balance = (SELECT coalesce(sum(id), 0) FROM payments WHERE id % $groups = $table % $groups) HAVING count(*) != $rows;"
+      WHERE balance = (SELECT coalesce(sum(id), 0) FROM payments WHERE paid_group = $table % $groups) HAVING count(*) != $rows;"
   done
   wrong=$(sql "$1" "$statements")
   [[ ! $wrong ]] || fail "committed updates are missing in ${wrong//$'\n'/, }"
