@@ -1,15 +1,22 @@
-//! Prints the state of an engine, for the report of a failed simulation.
+//! Shows the state of an engine to a simulation.
 
 use std::fmt::Write;
 
 use crate::engine::row_changes::in_short;
 use crate::engine::state::Engine;
+use crate::index::Reader;
 use crate::record::Record;
 
 /// Rows and records that are printed.
 const DUMPED_MAX: usize = 10_000;
 
 impl Engine {
+    /// The committed index, as the content worker reads it.
+    #[must_use]
+    pub fn reader(&self) -> Reader {
+        self.index.reader()
+    }
+
     /// The pending work, then each row and each record in a line.
     pub fn dump(&mut self) -> String {
         let mut text = format!(

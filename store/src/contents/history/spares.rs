@@ -22,7 +22,8 @@ impl Usage {
 impl HistoryStore {
     /// The large objects of this run that the committed index knows, with their sizes, the newest first. None on a disk
     /// with reflinks, where it costs little to keep each version.
-    pub(crate) fn spare_candidates(&self) -> Vec<(ContentId, u64)> {
+    #[must_use]
+    pub fn spare_candidates(&self) -> Vec<(ContentId, u64)> {
         let usage = self.usage();
         let known = usage.candidates.iter().filter(|(it, _)| !usage.recent.contains_key(it));
         known.filter(|_| !self.has_reflinks()).copied().collect()
@@ -34,8 +35,8 @@ impl HistoryStore {
     }
 
     /// Moves an object to `name` in `to`, unless a program can see it. `is_free` is asked while no snapshot can
-    /// [secure](Self::secures) it. Returns whether it was moved.
-    pub(crate) fn give_up(
+    /// secure it. Returns whether it was moved.
+    pub fn give_up(
         &self,
         content: ContentId,
         (to, name): (&Dir, &Name),

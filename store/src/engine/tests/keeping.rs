@@ -16,6 +16,8 @@ use crate::files::{FileAnswer, FileQuery, Source, Step};
 use crate::folder::Space;
 use crate::history_rows::HistoryFilter;
 use crate::history_status::HistoryStatus;
+use crate::interim::{PATCHED_BYTES_MIN, TIMES_MAX};
+use crate::locate::Catalog;
 use crate::node_status::NodeStatus;
 use crate::past::PastQuery;
 use crate::snapshots::SnapshotChange;
@@ -96,6 +98,33 @@ impl Fleet {
             other => panic!("{other:?}"),
         }
     }
+}
+
+/// The file of a spare is overwritten with a later version.
+#[test]
+fn a_version_of_a_busy_file_that_a_snapshot_has_is_no_spare() {
+    let mut fleet = Fleet::with_past(1);
+    let (pinned, mut versions) = ([TIMES_MAX, TIMES_MAX + 2], Vec::new());
+    for number in 0..TIMES_MAX + 5 {
+        let text = format!("{number:8}").repeat(usize::try_from(PATCHED_BYTES_MIN / 8).unwrap());
+        share(&mut fleet, 0, "busy", &text);
+        versions.push(id(&text));
+        if pinned.contains(&number) {
+            let name = format!("s{number}").parse().unwrap();
+            fleet.change_snapshots(SnapshotChange::Create { name, is_copied: false });
+        }
+    }
+    let spares = |fleet: &mut Fleet| {
+        fleet.checkpoint(0);
+        let catalog = fleet.hosts[0].engine().index.reader();
+        pinned.iter().filter(|it| catalog.interim(versions[**it]).unwrap().is_some()).count()
+    };
+    assert_eq!(spares(&mut fleet), 0);
+    for number in pinned {
+        fleet.change_snapshots(SnapshotChange::Delete(format!("s{number}").parse().unwrap()));
+    }
+    // One of the two may be the first in a period of the real clock, which is always kept.
+    assert_ne!(spares(&mut fleet), 0);
 }
 
 #[test]
