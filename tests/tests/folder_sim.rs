@@ -117,6 +117,17 @@ mod tests {
         panic!("not all of {wanted:?} were drawn:\n{tally}");
     }
 
+    /// In seeds that do little else: see `folder_sim/spares.rs`.
+    #[test]
+    fn no_host_recycles_a_version_that_a_snapshot_has() {
+        let has_spares = |seed: u64| {
+            let report = run(Options { seed, steps: 10 });
+            let report = report.unwrap_or_else(|failure| panic!("{failure}, with FOLDER_STEPS=10"));
+            report.tally.of("judged: no snapshot has a spare") > 0
+        };
+        assert!((0..SEEDS_FOR_ALL).filter(|seed| has_feature(*seed, "Snapshots")).any(has_spares));
+    }
+
     /// In this seed, cuts begin again on a paused node that has unsent new files, and its daemon restarts before the first cut.
     #[test]
     fn the_first_cut_after_a_restart_has_the_files_that_were_never_sent() {

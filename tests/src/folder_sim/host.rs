@@ -1,5 +1,6 @@
 //! One node: its disk, its daemon, its users.
 
+mod spares;
 mod worker;
 
 use std::collections::{BTreeSet, VecDeque};

@@ -46,6 +46,7 @@ mod replicated_log;
 mod rest;
 mod said;
 mod services;
+mod spares;
 mod tally;
 mod trials;
 mod world;

@@ -46,6 +46,7 @@ pub fn kinds() -> impl Iterator<Item = &'static str> {
         ignore_excuses::KINDS,
         losses::KINDS,
         trials::KINDS,
+        super::spares::KINDS,
         super::admin::JOB_KINDS,
         super::admin::MIRROR_KINDS,
     ];

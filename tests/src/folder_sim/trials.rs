@@ -138,7 +138,19 @@ impl World {
         is_large: bool,
     ) -> Result<Vec<u8>, String> {
         let text = lock(&self.written).unique_text(at, is_large);
-        lock(&self.written).finished.insert(ContentId::of(&text));
+        self.user_writes_bytes(at, path, &text)?;
+        Ok(text)
+    }
+
+    /// The same with given bytes, which no file has had.
+    pub(super) fn user_writes_bytes(
+        &mut self,
+        at: usize,
+        path: &str,
+        text: &[u8],
+    ) -> Result<ContentId, String> {
+        let content = ContentId::of(text);
+        lock(&self.written).finished.insert(content);
         lock(&self.hosts[at].people).deeds += 1;
         let fs = &self.hosts[at].fs;
         // Most of them exist.
@@ -148,9 +160,9 @@ impl World {
         if let Ok(former) = fs.read(path) {
             lock(&self.written).ended.insert((at, ContentId::of(&former)));
         }
-        fs.write(path, &text).map_err(|errno| format!("{path}: {errno}"))?;
+        fs.write(path, text).map_err(|errno| format!("{path}: {errno}"))?;
         self.tell(format!("host {at} user: writes {path}"));
-        Ok(text)
+        Ok(content)
     }
 
     /// One part of one daemon works, and up to `most_us` pass.

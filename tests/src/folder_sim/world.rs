@@ -226,6 +226,11 @@ impl World {
         }
         if self.features.has(Feature::Services) {
             self.run_service()?;
+        } else if self.features.has(Feature::Snapshots)
+            && self.conditions.is_upgraded
+            && self.hosts.len() > 1
+        {
+            self.recycle_beside_snapshots()?;
         }
         self.note();
         self.sum_up();
