@@ -28,7 +28,7 @@ CHANGES ?= 500
 CASES ?= 2000
 KILLS ?= 0
 # The released commits that `make test-upgrade` starts from, oldest first, and how often it upgrades and goes back.
-FROM ?= 9fa7bc2 ab6a817 030526e 5a7a675
+FROM ?= 9fa7bc2 ab6a817 030526e 5a7a675 b27f6bd
 RUNS ?= 1
 # 1: it also upgrades this version to one with a further level, which takes another build.
 NEXT_LEVEL ?= 1

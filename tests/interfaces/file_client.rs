@@ -7,7 +7,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use pickbox_admin::client::{Address, Target};
-use pickbox_admin::files::client::{ChangeWalk, Client, FileError, Opened, TreeWalk, Watch};
+use pickbox_admin::files::client::{
+    ChangeWalk, Client, FileError, Opened, PartialFlush, TreeWalk, Watch,
+};
 use pickbox_admin::files::past::SnapshotList;
 use pickbox_admin::files::{
     EntryAnswer, EntryReport, HistoryPage, Listing, LockReport, Mode, NamedEntry, Terms,
@@ -16,10 +18,11 @@ use pickbox_admin::files::{
 use pickbox_admin::node::{Freshness, Scope};
 use pickbox_admin::{Code, StatusReport};
 use pickbox_store::content_id::ContentId;
+use pickbox_store::cuts::{PauseAnswer, PauseMessage};
 use pickbox_store::files::{Check, Expect, Index, Source, Step, Transaction};
 use pickbox_store::name::{Name, RelPath};
 use pickbox_store::past::{At, ChangePage, ChangeQuery, Depth, Moment, PastEntry, TreeQuery};
-use pickbox_store::snapshots::SnapshotChange;
+use pickbox_store::snapshots::{SnapshotChange, SnapshotTime};
 
 type Answer<T> = Result<T, FileError>;
 type Bits = Option<u16>;
@@ -44,6 +47,10 @@ fields! {
     Opened { sha256: Option<ContentId> };
     Opened { size: u64 };
     Opened { version: Index };
+    PartialFlush { named_open: Vec<RelPath> };
+    PartialFlush { open: usize };
+    PartialFlush { others: usize };
+    SnapshotList { cuts: Vec<SnapshotTime> };
     Target { address: Address };
     Terms { expect: Option<Expect> };
     Terms { tokens: Vec<Index> };
@@ -79,6 +86,7 @@ const _: fn(&mut Client, &At, Freshness) -> Answer<Moment> = Client::moment;
 const _: fn(Vec<Target>) -> Client = Client::new;
 const _: fn(&mut Client, &[u8], Duration, u64) -> Answer<Index> = Client::once;
 const _: fn(&mut Client, &RelPath, Mode, Freshness) -> Answer<Opened> = Client::open;
+const _: fn(&mut Client, &PauseMessage, Duration) -> Answer<PauseAnswer> = Client::pause_service;
 const _: fn(&mut Client, &RelPath, Terms, In, Told) -> Answer<Index> = Client::put;
 const _: fn(&mut Client, &RelPath, Bits, Terms, In, Told) -> Answer<Index> = Client::put_as;
 const _: fn(&mut Client, u64, u64, usize) -> Answer<Vec<u8>> = Client::read;
@@ -107,6 +115,7 @@ const _: Mode = Mode::Append;
 const _: Mode = Mode::Read;
 const _: Mode = Mode::Update;
 const _: Mode = Mode::Write;
+const _: fn(&str) -> Option<PartialFlush> = PartialFlush::parse;
 const _: fn(Vec<u8>) -> Source = Source::Bytes;
 const _: fn(RelPath) -> Step = Step::MakeDirectory;
 const _: fn(RelPath) -> Step = Step::Remove;

@@ -195,6 +195,7 @@ const _: fn(&Core, Index) -> &Members = Core::members_at;
 const _: fn(&Core) -> Index = Core::members_index;
 const _: fn(Config, Restored, Index, Time) -> Core = Core::new;
 const _: fn(&Core, NodeId) -> Option<PeerStatus> = Core::peer;
+const _: fn(&Core, Index, u64) -> Index = Core::reach_back;
 const _: fn(&Core) -> RoleName = Core::role;
 const _: fn(&mut Core, Time, Event, &mut Output) = Core::step;
 const _: fn(&Core) -> Term = Core::term;

@@ -77,4 +77,8 @@ pub(super) fn use_everyday_commands(cluster: &Cluster) {
         run("sync {addr} everyday", "");
         run("rule set {addr} /everyday hold=never", "");
     }
+    // This came with 0.5.0.
+    if cluster.ask(0, "SERVICE LIST").expect("an answer").starts_with("OK") {
+        run("service list {addr}", "");
+    }
 }

@@ -16,7 +16,7 @@ const AS: &str = " | as: ";
 /// How often two answers are compared: what nodes say changes between them.
 const TRIES: usize = 10;
 /// Fields that map names to values: the names are no promise (docs/reference/protocol.md).
-const MAPS: [&str; 2] = ["counters", "histograms"];
+const MAPS: [&str; 4] = ["counters", "histograms", "writers[].lag_ms", "service.hosts"];
 
 /// What is true of the answers to all questions of these lines.
 pub(super) fn of_lines(lines: &[String], asked: &Asked) -> BTreeSet<String> {
@@ -79,8 +79,26 @@ pub(super) fn in_trouble(report: &Value) -> Value {
     report["notices"] = json!(["a sentence"]);
     report["reasons"] = json!([{
         "node_id": "node1", "text": "a sentence", "detail": "a file", "hook": "a", "hold": "a", "directory": "a",
+        "command": "a command",
     }]);
-    report["writers"] = json!([{ "standbys": ["node1"] }]);
+    report["writers"] = json!([{
+        "standbys": ["node1"], "state": "running", "lag_ms": { "node1": 1 }, "unsent_ms": 1,
+        "cuts": {
+            "count": 1, "pauses": 1, "paused_us": 1, "median_pause_us": 1, "longest_pause_us": 1,
+            "trouble": "too-slow", "files": ["a"],
+        },
+        "pinned_cuts": [{ "id": "held.1", "index": 1, "since_ms": 1, "files": 1, "lacks_room": false }],
+        "service": {
+            "directory": "a", "name": "a", "order": "run", "move_failure": "held", "hosts": { "node1": "no-unit" },
+            "failures_ms": [1], "restarted": ["node1"], "without_readers": ["node1"], "lost_hosts": ["node1"],
+            "cut_runs": [{ "first": 1, "last": 1 }],
+            "turns": [{
+                "node": "node1", "token": 1, "began_ms": 1, "phase": "started", "crashes": 1, "end": "moved",
+                "ended_ms": 1, "is_sent": true, "cuts": "on", "least_ttl_ms": 1,
+            }],
+        },
+    }]);
+    report["hindered"] = json!({ "shown_index": 1, "databases": ["a"] });
     report["nodes"][0]["typed_alarms"] =
         json!([{ "kind": "held", "member": "node1", "hold": "a", "text": "a sentence" }]);
     report["members"][0]["replaces"] = json!(1);

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use pickbox_admin::StatusReport;
 use pickbox_raft::clock;
+use pickbox_store::content_id::ContentId;
 use pickbox_tests::cluster::hosts::{Network, are_wanted};
 use pickbox_tests::cluster::{
     Door, Host, Place, Tree, daemon_program, read_tree, read_whole_tree, tool_program,
@@ -106,19 +107,39 @@ impl Sample {
     /// Starts all. The files have other inode numbers than they had: that has to be accepted.
     fn start(&mut self) {
         for number in 1..=3 {
-            let log = File::create(self.root.join(format!("log{number}"))).unwrap();
-            let mut command = self.command(&daemon_program());
-            command.arg("--config=none").arg("--accept-folder");
-            command.arg(format!("--node-id=node{number}")).arg(format!("--port={}", 8000 + number));
-            command.arg("--dashboard-port=0").arg(format!("--data-dir=/mnt/data/node{number}"));
+            let mut command = self.daemon(number, "data", &format!("node{number}"));
             command.args((number <= self.named).then(|| format!("--host=web{number}.test")));
             for kind in ["state", "work"] {
                 if self.root.join(format!("data/{kind}{number}")).exists() {
                     command.arg(format!("--{kind}-dir=/mnt/data/{kind}{number}"));
                 }
             }
-            command.stderr(log.try_clone().unwrap()).stdout(log);
             self.daemons.push(command.spawn().unwrap());
+        }
+    }
+
+    /// Starts a node of the second cluster. Its ports and its log have a number that is higher by ten.
+    fn start_web(&mut self, number: u16) {
+        let mut command = self.daemon(10 + number, "ten", &format!("web{number}"));
+        self.daemons.push(command.spawn().unwrap());
+    }
+
+    fn daemon(&self, number: u16, cluster: &str, name: &str) -> Command {
+        let log = File::create(self.root.join(format!("log{number}"))).unwrap();
+        let mut command = self.command(&daemon_program());
+        command.args(["--config=none", "--accept-folder", "--dashboard-port=0"]);
+        command.arg(format!("--node-id={name}")).arg(format!("--port={}", 8000 + number));
+        command.arg(format!("--data-dir=/mnt/{cluster}/{name}"));
+        command.stderr(log.try_clone().unwrap()).stdout(log);
+        command
+    }
+
+    #[track_caller]
+    fn await_that(&self, is_so: impl Fn() -> bool) {
+        let end = clock::now() + PATIENCE;
+        while !is_so() {
+            assert!(clock::now() < end, "it does not happen:\n{}", self.logs());
+            std::thread::sleep(Duration::from_millis(100));
         }
     }
 
@@ -170,7 +191,7 @@ impl Sample {
 
     fn logs(&self) -> String {
         let log = |number| fs::read_to_string(self.root.join(format!("log{number}")));
-        (1..=3).map(|number| log(number).unwrap_or_default()).collect()
+        (1..=3).chain(11..=13).map(|number| log(number).unwrap_or_default()).collect()
     }
 }
 
@@ -312,11 +333,60 @@ fn what_the_third_release_stored_opens_whole() {
 #[test]
 #[ignore = "make test-cluster"]
 fn what_the_fourth_release_stored_opens_whole() {
+    opens_with_writers("5a7a675.tar.xz");
+}
+
+/// The same cluster as 0.5.0 left it, at level 10.
+#[test]
+#[ignore = "make test-cluster"]
+fn what_the_fifth_release_stored_opens_whole() {
+    opens_with_writers("b27f6bd.tar.xz");
+}
+
+/// That sample has a second cluster in `ten`, with four services, kept cuts and a pinned one. The writer of `live` was
+/// killed, and web3 has missed its last cuts, one of which has several entries.
+#[test]
+#[ignore = "make test-cluster"]
+fn the_services_of_the_fifth_release_keep_their_records_and_cuts() {
     if !are_wanted() || lacks(&["xz"]) {
         return;
     }
     let mut network = Network::new();
-    let mut sample = Sample::new(network.add_host(), "5a7a675.tar.xz");
+    let mut sample = Sample::new(network.add_host(), "b27f6bd.tar.xz");
+    let (root, manifest) = (sample.root.clone(), sample.manifest()["ten"].take());
+    let has_files = |path: &str, name: &str| {
+        let entries = manifest[name].as_object().unwrap().iter();
+        entries.filter(|(_, entry)| entry[0] == "f").all(|(file, entry)| {
+            let bytes = fs::read(root.join(path).join(file));
+            bytes.is_ok_and(|it| entry[6] == ContentId::of(&it).to_string())
+        })
+    };
+    sample.start_web(2);
+    sample.await_that(|| sample.ask(12, "LOCAL STAT live").is_some_and(|it| it.starts_with("OK")));
+    for (line, name) in [("SERVICE LIST local", "services"), ("LOCAL SNAPSHOT LIST", "snapshots")] {
+        let answer = sample.json(12, line);
+        assert!(includes(&answer, &manifest[name]), "{line}: {answer}");
+    }
+    assert!(!has_files("ten/web3/live", "last_cut"));
+    sample.start_web(3);
+    sample.await_that(|| {
+        let is_there = |it: StatusReport| manifest["root_digest"] == it.root_digest;
+        sample.status(13).is_some_and(is_there) && has_files("ten/web3/live", "last_cut")
+    });
+    let pin = manifest["pin"].as_str().unwrap();
+    sample.run(&format!("export shop --at @{pin} --to pinned --addr 127.0.0.1:9013"), 0);
+    assert!(has_files("pinned", "pinned"));
+    sample.end();
+    let _ = fs::remove_dir_all(&root);
+}
+
+/// Opens a sample of 0.4.0 or later.
+fn opens_with_writers(archive: &str) {
+    if !are_wanted() || lacks(&["xz"]) {
+        return;
+    }
+    let mut network = Network::new();
+    let mut sample = Sample::new(network.add_host(), archive);
     let root = sample.root.clone();
     let tree = |path: &str| read_whole_tree(&root.join(path));
     // This ignore file is held, and `--accept-folder` would end the hold.
