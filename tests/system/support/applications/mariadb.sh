@@ -1,9 +1,9 @@
-# MariaDB with io_uring, its default. Each transaction records a payment, and may add it to all rows of four of forty tables.
+# MariaDB with io_uring, its default. Each transaction records a payment, and may add it to all rows of ten of forty tables.
 # InnoDB writes their pages later, with O_DIRECT and asynchronously, so their bytes change after the times of their files.
 # shellcheck shell=bash disable=SC2154,SC2034
 
 account=mysql
-tables=40 groups=10 rows=300
+tables=40 groups=4 rows=300
 # Each fault has a client of its own, which updates each table once. A second update would repair a copy with old pages.
 next_group=0
 innodb_flags=(--no-defaults "--datadir=$directory")
@@ -47,7 +47,8 @@ write() {
   done
   sql "$1" "$statements COMMIT" || return
   acknowledge "$2"
-  next_group=$((next_group + 1))
+  # A commit would wait behind the queued pages, and a pause for that commit. So no cut would meet the queue.
+  ((next_group++ >= groups)) || sleep 2
 }
 
 stored_on() { sql "$1" 'SELECT id FROM bank.payments'; }
