@@ -11,7 +11,7 @@ use crate::engine::disk::access_list_scan::{AccessListScan, ScanReason};
 use crate::engine::disk::owners::Owners;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::folder::{AccountUnknown, ReplicatedAttributes, Stat, UserAttributes};
+use crate::folder::{AccountUnknown, Dir, ReplicatedAttributes, Stat, UserAttributes};
 use crate::placed::{LocalId, Seen};
 use crate::xattr::Xattrs;
 
@@ -68,6 +68,29 @@ impl Engine {
             }
         }
         fitted(&attached, &lists).0
+    }
+
+    /// Reads the lists of a new entry in the words of its directory's default list, from which the kernel has copied
+    /// them. That list may have the number of an account that is gone, or that awaits its correction.
+    pub(in crate::engine) fn with_inherited(
+        &mut self,
+        attached: ReplicatedAttributes,
+        dir: &Dir,
+    ) -> ReplicatedAttributes {
+        if !attached.xattrs.has_lists() || attached.xattrs.has_long_lists() {
+            return attached;
+        }
+        let Some(inherited) = self.default_list_of(dir) else { return attached };
+        let Owners { accounts, stand_ins, .. } = &mut self.disk.owners;
+        let Lists { access, default } = attached.xattrs.lists();
+        let mut named = |list| stand_ins.with_names_of(&list, &inherited, accounts);
+        fitted(&attached, &Lists { access: access.map(&mut named), default: default.map(named) }).0
+    }
+
+    fn default_list_of(&self, dir: &Dir) -> Option<AccessList<Principal>> {
+        // An index that cannot be read ends the daemon when the row of the entry is made.
+        let id = self.resolve_local(dir.path()).ok()??;
+        self.row(id).ok()??.seen?.attributes().xattrs.lists().default
     }
 
     /// The user attributes of a file, with its lists in the words of the log.

@@ -157,7 +157,11 @@ impl Engine {
             self.sightings.early_reads.insert(now, attached);
             return Err(AttributesUnknown::Changed);
         }
-        let attached = self.with_unknown(attached, stat, known);
+        let attached = if own.is_some() || known.is_some_and(|it| it.xattrs.has_lists()) {
+            self.with_unknown(attached, stat, known)
+        } else {
+            self.with_inherited(attached, dir)
+        };
         Ok(ReadAttributes { attached, is_denied: found.is_denied, left_out: found.left_out })
     }
 

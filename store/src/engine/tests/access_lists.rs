@@ -82,8 +82,9 @@ impl Fleet {
 
     pub(super) fn lists(&self, at: usize, path: &str) -> Lists<u32> {
         let folder = Folder::open(&self.hosts[at].path("")).unwrap();
-        let name = Name::new(path).unwrap();
-        folder.root().user_attributes(&name, &folder.root().stat(&name).unwrap()).unwrap().0.lists
+        let (parent, name) = rel(path).split().unwrap();
+        let dir = folder.dir(&parent).unwrap();
+        dir.user_attributes(&name, &dir.stat(&name).unwrap()).unwrap().0.lists
     }
 
     /// Whom the list of a thing names, and the mode that is shown for it.

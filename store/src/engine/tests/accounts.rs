@@ -273,3 +273,37 @@ fn acl_entries_follow_their_account_and_can_be_removed_afterwards() {
         assert_eq!(fleet.rights(0, "plain"), (vec![(4444, 6)], 0o660));
     }
 }
+
+/// Source: the simulated folder. The answer for a name is still cached when its number is looked up for the first time.
+#[test]
+fn the_number_of_an_account_that_has_just_gone_is_not_sent_as_an_acl_entry() {
+    for later in [&[ROOT][..], &[ROOT, ("bob", 3000)]] {
+        let Some((mut fleet, service)) = with_files(&[ROOT, ALICE]) else { return };
+        fleet.set_list(0, "plain", ACCESS, &list(0o600, 6, (1000, 6)));
+        // Without files that alice owns, nothing else asks for the name of her number.
+        fs::remove_dir_all(fleet.hosts[0].path("d")).unwrap();
+        fleet.converge();
+        fleet.hosts[1].write("plain", "not reported yet");
+        service.set_accounts(&[ROOT, ("alice", 3000)]);
+        fleet.pass(1, 100);
+        assert_eq!(fleet.rights(1, "plain").0, [(3000, 6)]);
+        service.set_accounts_silently(later);
+        fleet.converge();
+        assert_eq!(fleet.hosts[0].read("plain"), "not reported yet");
+        assert_eq!(fleet.rights(0, "plain").0, [(1000, 6)]);
+    }
+}
+
+#[test]
+fn a_new_entry_inherits_the_account_of_a_default_acl_and_not_its_former_number() {
+    let Some((mut fleet, service)) = with_files(&[ROOT, ALICE]) else { return };
+    fleet.set_list(0, "d", DEFAULT, &list(0o700, 6, (1000, 6)));
+    service.set_accounts(&[ROOT]);
+    fleet.converge();
+    fs::create_dir(fleet.hosts[1].path("d/below")).unwrap();
+    fleet.hosts[1].write("d/below/new", "for alice");
+    fleet.converge();
+    for path in ["d/below", "d/below/new"] {
+        assert_eq!(fleet.rights(0, path).0, [(1000, 6)], "{path}");
+    }
+}

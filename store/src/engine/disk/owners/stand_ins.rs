@@ -144,18 +144,40 @@ impl StandIns {
         Ok(false)
     }
 
-    /// The numbers other than the right one that the ACL entries for an account may have.
-    fn outdated(
+    /// The numbers that the ACL entries for an account may have.
+    fn listed_as(&self, kind: AccountKind, who: &Principal) -> impl Iterator<Item = Option<u32>> {
+        self.current.listed.get(&(kind, who.clone())).into_iter().flatten().copied()
+    }
+
+    /// A list as it was `read` from the disk, with the accounts of `source` in place of the numbers that stand for them.
+    ///
+    /// That includes the number that an account seems to have now. Names and numbers are looked up and cached apart, so
+    /// the account of that number may be gone, or be another one.
+    pub(in crate::engine) fn with_names_of(
         &self,
-        kind: AccountKind,
-        who: &Principal,
+        read: &AccessList<Principal>,
+        source: &AccessList<Principal>,
         accounts: &mut Accounts,
-    ) -> Vec<Option<u32>> {
-        let Some(numbers) = self.current.listed.get(&(kind, who.clone())) else {
-            return Vec::new();
-        };
-        let Ok(id) = accounts.id_of(kind, who) else { return Vec::new() };
-        numbers.iter().copied().filter(|number| *number != id).collect()
+    ) -> AccessList<Principal> {
+        let mut aliases = BTreeMap::new();
+        for kind in AccountKind::ALL {
+            for (who, _) in source.entries(kind) {
+                for number in self.listed_as(kind, who).flatten() {
+                    let Ok(alias) = accounts.principal(kind, number) else { continue };
+                    // The account that has the number now may have an entry of its own.
+                    let is_own = |entry: &(Principal, u16)| {
+                        entry.0 == alias && read.entries(kind).contains(entry)
+                    };
+                    let is_other = alias != *who && !alias.is_placeholder();
+                    if is_other && !source.entries(kind).iter().any(is_own) {
+                        aliases.insert((kind, alias), who);
+                    }
+                }
+            }
+        }
+        read.called(|kind, who| {
+            Some(aliases.get(&(kind, who.clone())).copied().unwrap_or(who).clone())
+        })
     }
 
     /// A list as it was `read` from the disk, with the entries of `agreed` that await their correction.
@@ -165,25 +187,12 @@ impl StandIns {
         agreed: &AccessList<Principal>,
         accounts: &mut Accounts,
     ) -> AccessList<Principal> {
-        let mut aliases = BTreeMap::new();
-        for kind in AccountKind::ALL {
-            for (who, _) in agreed.entries(kind) {
-                for number in self.outdated(kind, who, accounts).into_iter().flatten() {
-                    let Ok(alias) = accounts.principal(kind, number) else { continue };
-                    // The account that has the number now may have an entry of its own.
-                    let is_own = |entry: &(Principal, u16)| {
-                        entry.0 == alias && read.entries(kind).contains(entry)
-                    };
-                    if !alias.is_placeholder() && !agreed.entries(kind).iter().any(is_own) {
-                        aliases.insert((kind, alias), who);
-                    }
-                }
-            }
-        }
-        let mut meant = read.called(|kind, who| {
-            Some(aliases.get(&(kind, who.clone())).copied().unwrap_or(who).clone())
+        let mut meant = self.with_names_of(read, agreed, accounts);
+        meant.add(agreed, |kind, who| {
+            let mut numbers = self.listed_as(kind, who).peekable();
+            numbers.peek().is_some()
+                && accounts.id_of(kind, who).is_ok_and(|id| numbers.any(|it| it != id))
         });
-        meant.add(agreed, |kind, who| !self.outdated(kind, who, accounts).is_empty());
         meant
     }
 
