@@ -39,6 +39,9 @@ pub(crate) const PROBE_WAIT: Duration = Duration::from_millis(10);
 pub(crate) const PROBE_WAIT_MAX: Duration = Duration::from_secs(2);
 /// A file that is still open after this is read in any case, with [`Hint::HOT`].
 pub(crate) const DEFER_MAX: Duration = Duration::from_secs(30);
+/// So many open files that take a name in a row get [`DEFER_MAX`] anew. Without a limit, a log that is rotated faster
+/// would never be read.
+pub(crate) const SUCCESSORS_MAX: u8 = 3;
 
 /// A file counts as open only after this time. Before, the descriptor may belong to a program that
 /// another thread of the writer is starting: it has copies of all descriptors until it calls exec.
@@ -107,6 +110,10 @@ pub(crate) struct Mark {
     /// Since when each look has found a writer, or since the last snapshot. A close does not reset
     /// it: the next writer may always be there before the look.
     unread_since: Option<Instant>,
+    /// The inode number and birth time of the file that was last found open.
+    open_file: Option<(u64, Time)>,
+    /// How often another open file has taken the name since the last snapshot.
+    successors: u8,
     /// Whether one writer has stayed for [`OPEN_MOMENT`], or several in a row for
     /// [`PROBE_WAIT_MAX`]: then a flush names the file and does not wait.
     stays_open: bool,
@@ -149,6 +156,17 @@ impl Mark {
     /// Whether to read the file even if it is open for writing.
     pub(crate) fn is_overdue(&self, now: Instant) -> bool {
         self.unread_since.is_some_and(|since| now >= since + DEFER_MAX)
+    }
+
+    /// Notes which file was found open. The time that another one was open under this name does not count for it. No
+    /// event tells that for sure: it may be lost, or still unread.
+    pub(crate) fn found_open(&mut self, stat: &Stat) {
+        let file = (stat.ino, stat.btime);
+        let is_successor = self.open_file.replace(file).is_some_and(|former| former != file);
+        if is_successor && self.successors < SUCCESSORS_MAX {
+            self.successors += 1;
+            self.unread_since = None;
+        }
     }
 
     /// Whether a snapshot of the open file was reported.
@@ -430,6 +448,8 @@ impl Marks {
             born: what == NameEvent::Created,
             busy_since: None,
             unread_since: None,
+            open_file: None,
+            successors: 0,
             stays_open: false,
             awaits_check: false,
             probe_count: 0,
@@ -593,7 +613,7 @@ impl Marks {
     pub(crate) fn keep_hot(&mut self, mut mark: Mark, handed: Stat, now: Instant) {
         mark.handed = Some(Handed::As(handed));
         mark.writes.reported();
-        mark.born = false;
+        (mark.born, mark.successors) = (false, 0);
         (mark.busy_since, mark.unread_since) = (Some(now), Some(now));
         self.defer(mark, now);
     }

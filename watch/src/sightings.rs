@@ -185,6 +185,7 @@ impl Watcher {
             mark.hint = mark.hint.with(Hint::INCOMPLETE);
         }
         if let Seen::Busy(stat) = seen {
+            mark.found_open(&stat);
             self.note_open(&mut mark, dir, stat, now);
         }
         match seen {
@@ -396,11 +397,11 @@ impl Watcher {
         }
         let (path, hint) = (dir.path().join(&mark.key.name), mark.hint.with(Hint::HOT));
         let seen = examine_entry(dir, &mark.key.name, hint, (Patience::None, Evidence::Lacking));
-        let (Seen::Small { stat, .. } | Seen::Large(stat)) = &seen else {
-            // The file changes all the time, or it is gone and its event will follow.
-            return self.dirty.defer(mark, now);
+        let stat = match &seen {
+            Seen::Small { stat: read, .. } | Seen::Large(read) if read.same_inode(&stat) => *read,
+            // The file changes all the time, or it has left the name and its event will follow.
+            _ => return self.dirty.defer(mark, now),
         };
-        let stat = *stat;
         self.saw((place, mark.key.dir), path, seen, hint);
         self.report_delay(&mark, place, dir, now);
         self.dirty.keep_hot(mark, stat, now);

@@ -531,6 +531,42 @@ fn closes_of_other_writers_do_not_put_off_the_snapshot() {
     assert_eq!(hot, 2);
 }
 
+/// Opens a new file, writes to it, and renames it to `log`.
+fn put_open_file(rig: &Rig, text: &str) -> File {
+    let mut file = File::create(rig.at("next")).unwrap();
+    file.write_all(text.as_bytes()).unwrap();
+    rig.mv("next", "log");
+    file
+}
+
+/// The contents that are reported within so many seconds.
+fn contents_within(rig: &mut Rig, seconds: usize) -> Vec<String> {
+    let looks = (0..seconds).flat_map(|_| rig.looks(1000));
+    looks.filter(|it| matches!(it.seen, Seen::Small { .. })).map(|it| brief(&it.seen)).collect()
+}
+
+/// Source: the simulated folder, which got a file that had been open for 2 s.
+#[test]
+fn an_open_file_does_not_inherit_the_wait_of_the_one_whose_name_it_takes() {
+    let mut rig = Rig::new();
+    let _first = put_open_file(&rig, "first");
+    assert_eq!(contents_within(&mut rig, 28), [""; 0]);
+    let _second = put_open_file(&rig, "second");
+    assert_eq!(contents_within(&mut rig, 28), [""; 0]);
+    assert_eq!(contents_within(&mut rig, 5), ["second"]);
+}
+
+#[test]
+fn a_name_that_open_files_keep_taking_is_still_seen_hot() {
+    let mut rig = Rig::new();
+    let mut seen = Vec::new();
+    for number in 0..10 {
+        let _open = put_open_file(&rig, &number.to_string());
+        seen.extend(contents_within(&mut rig, 20));
+    }
+    assert_eq!(seen, ["4", "8"]);
+}
+
 /// The store may have dropped the first snapshot, and asks for the file until it has one.
 #[test]
 fn an_open_file_that_the_store_asks_for_is_seen_hot_again() {
