@@ -170,6 +170,30 @@ fn an_accepted_old_copy_is_brought_up_to_date() {
     assert_eq!(outcome(&mut fleet, FolderRule::Accept), CURRENT);
 }
 
+/// Source: the simulated folder. The cluster has the path of the directory, so only its entries can stay ignored.
+#[test]
+fn the_entries_of_an_ignored_directory_in_an_old_copy_stay_on_its_host_and_are_reported() {
+    let mut fleet = Fleet::of(2, Level::UNTRACK);
+    fleet.settle();
+    share(&mut fleet, 0, ".pickboxignore", "/cache");
+    let (folder, copy) = (fleet.hosts[0].path(""), fleet.hosts[0].state().with_file_name("copy"));
+    copy_tree(&folder, &copy);
+    fs::create_dir_all(copy.join("cache/own")).unwrap();
+    share(&mut fleet, 1, ".pickboxignore", "# nothing");
+    share(&mut fleet, 1, "cache", "a file now");
+    fleet.stop(0);
+    fs::remove_dir_all(&folder).unwrap();
+    fs::rename(copy, folder).unwrap();
+    fleet.try_start(0, FolderRule::Accept).unwrap();
+    fleet.settle();
+    fleet.converge();
+    let own = |at: usize| fleet.hosts[at].tree().into_keys().find(|it| it.ends_with("/own"));
+    assert_eq!(own(1), None);
+    let line = format!("{}: stays on this host", own(0).unwrap());
+    let lines = fleet.hosts[0].engine().store_status().unwrap().ignoring;
+    assert!(lines.iter().any(|it| it.starts_with(&line)), "{lines:?}");
+}
+
 #[test]
 fn what_the_ignore_files_of_an_old_copy_cover_stays_on_its_host() {
     let mut fleet = Fleet::of(2, Level::UNTRACK);
