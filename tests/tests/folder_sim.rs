@@ -11,8 +11,9 @@ mod tests {
 
     use pickbox_raft::clock;
     use pickbox_tests::folder_sim::{
-        Failure, LocalFile, Options, Report, Tally, UserChange, act_at_each_call,
-        act_at_each_call_of_placing, has_feature, kill_at_each_call, run,
+        Failure, LocalFile, Options, Report, Tally, UserChange, WriterDisk, act_at_each_call,
+        act_at_each_call_of_placing, has_feature, kill_at_each_call, recover_without_last_entry,
+        run,
     };
 
     /// The seeds of a short run.
@@ -137,6 +138,15 @@ mod tests {
             report.tally.of("cuts: they begin beside unsent files, and the daemon restarts") > 0,
             "the seed draws another story now"
         );
+    }
+
+    /// A limit of promise P2. The search counts it, and still fails for a loss that only one of the two faults explains.
+    #[test]
+    fn a_recovery_loses_a_file_only_together_with_a_restored_disk() {
+        assert_eq!(recover_without_last_entry(WriterDisk::Kept), Ok(0));
+        assert_eq!(recover_without_last_entry(WriterDisk::Restored), Ok(1));
+        let loss = recover_without_last_entry(WriterDisk::Robbed).unwrap_err();
+        assert!(loss.contains("is gone"), "{loss}");
     }
 
     /// Promise P2: the file that came out of the folder is looked at, also by the next run.

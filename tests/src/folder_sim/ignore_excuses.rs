@@ -14,8 +14,9 @@ const UNSENT: &str = "excused: the content of an ignored file is not sent";
 const DORMANT: &str = "excused: no work is pending for an ignored row";
 const OBSTACLE: &str = "excused: a user deletes an ignored path that may be in the way";
 pub(super) const RELEASED: &str = "excused: an ignored path is released before the comparison";
+const ADOPTED: &str = "excused: an entry of an ignored directory stays in an adopted folder";
 /// The excuses that a run counts.
-pub(super) const KINDS: &[&str] = &[DIFFERS, KEPT, UNSENT, DORMANT, OBSTACLE, RELEASED];
+pub(super) const KINDS: &[&str] = &[DIFFERS, KEPT, UNSENT, DORMANT, OBSTACLE, RELEASED, ADOPTED];
 
 impl Host {
     fn is_excused(&self, kind: &'static str, applies: impl FnOnce(&IgnoredPaths) -> bool) -> bool {
@@ -48,6 +49,12 @@ impl Host {
             Body::Directory => ignored.covers_or_keeps(path),
             _ => ignored.covers(path),
         })
+    }
+
+    /// Whether this host may keep a path to itself that it reports as still ignored, although no rule has covered it. If
+    /// an adopted folder has an ignored directory at a path of the log, that is sent without its entries.
+    pub(super) fn may_keep_adopted(&self, path: &str) -> bool {
+        self.has_adopted && self.is_excused(ADOPTED, |ignored| ignored.has_left_cover(path))
     }
 
     /// Fails unless a rule has covered each path for which the engine leaves work undone.

@@ -39,6 +39,8 @@ pub(super) struct IgnoredPaths {
     directories: BTreeMap<DirectoryId, BTreeSet<String>>,
     /// The paths at which a rule matched an existing entry.
     matched: BTreeSet<String>,
+    /// The paths of the entries that were covered under a former path of their directory.
+    moved_out: BTreeSet<String>,
     /// A cache of the paths that no rule matches, each with whether it is a directory.
     unmatched: HashSet<(String, bool)>,
     /// The contents of covered files, each with the paths under which its file was known.
@@ -72,6 +74,11 @@ impl IgnoredPaths {
     /// Whether a path is covered, or is a directory that may stay on a host for a covered path below it.
     pub(super) fn covers_or_keeps(&self, path: &str) -> bool {
         self.covers(path) || self.matched.iter().any(|it| is_within(it, path))
+    }
+
+    /// Whether a path is not covered, but was before a directory above it moved.
+    pub(super) fn has_left_cover(&self, path: &str) -> bool {
+        self.moved_out.contains(path) && !self.covers(path)
     }
 
     /// The paths of the covered files that had a content.
@@ -131,6 +138,8 @@ impl IgnoredPaths {
             let mut paths: BTreeSet<_> = known_as[parent].iter().map(|it| join(it, name)).collect();
             if paths.iter().any(|it| self.is_match(it, directory.is_some())) {
                 self.matched.insert(path.clone());
+            } else if paths.iter().any(|it| it != path && self.covers(it)) {
+                self.moved_out.insert(path.clone());
             }
             if let Some(id) = directory {
                 let own = self.directories.entry(*id).or_default();

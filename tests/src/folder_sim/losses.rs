@@ -18,8 +18,10 @@ const FORGOTTEN: &str = "excused: a version of a forgotten path is gone";
 const UNLISTED: &str = "excused: forget removed a content that the log does not have";
 const DISPOSED: &str = "excused: a disposable ignored file is gone";
 const REPAIRED: &str = "excused: a content from before a power cut is only in a history";
+pub(super) const DISCARDED: &str =
+    "excused: a restored disk lost a content, and a recovery its entry";
 /// The excuses that a run counts.
-pub(super) const KINDS: &[&str] = &[FORGOTTEN, UNLISTED, DISPOSED, REPAIRED];
+pub(super) const KINDS: &[&str] = &[FORGOTTEN, UNLISTED, DISPOSED, REPAIRED, DISCARDED];
 
 /// What the log has allowed the daemons to remove. A recovery takes nothing back: they may have acted already.
 #[derive(Debug, Default)]
@@ -113,6 +115,9 @@ impl World {
         let mut ignored_at = written.ignored.paths_of(content).into_iter().flatten();
         if ignored_at.any(|path| self.removable.is_disposable(path)) {
             return Some(DISPOSED);
+        }
+        if self.only_in_log.contains(&content) && self.committed.get(&content) == Some(&None) {
+            return Some(DISCARDED);
         }
         if self.removable.forgotten.as_ref()?.contains(&content) {
             return Some(FORGOTTEN);

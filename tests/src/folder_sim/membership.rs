@@ -115,6 +115,11 @@ impl World {
         }
         let applied = self.hosts[survivor].next;
         let length = applied + self.random.below(self.log.len() - applied + 1);
+        self.recover_from(survivor, length)
+    }
+
+    /// Re-creates the cluster on a host that has so many entries.
+    pub(super) fn recover_from(&mut self, survivor: usize, length: usize) -> Result<(), String> {
         self.tell(format!("host {survivor}: re-creates the cluster from {length} entries"));
         self.report.tally.note(KINDS[2]);
         self.hosts.iter_mut().for_each(Host::kill);

@@ -33,6 +33,7 @@ mod ignore_excuses;
 mod ignored_paths;
 mod judge;
 mod kills;
+mod limits;
 mod lone;
 mod losses;
 mod machinery;
@@ -54,6 +55,7 @@ mod world;
 use std::fmt;
 
 pub use kills::{LocalFile, UserChange, kill_at_each_call};
+pub use limits::{WriterDisk, recover_without_last_entry};
 pub use races::{act_at_each_call, act_at_each_call_of_placing};
 pub use tally::{Tally, kinds};
 

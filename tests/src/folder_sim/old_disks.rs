@@ -103,7 +103,7 @@ impl World {
         Ok(is_live)
     }
 
-    fn restore(&mut self, at: usize, image: &Image) -> Result<(), Errno> {
+    pub(super) fn restore(&mut self, at: usize, image: &Image) -> Result<(), Errno> {
         let is_copy = self.random.per_mille(300);
         let kind = if is_copy { COPIED } else { RESTORED };
         self.tell(format!("host {at}: {kind}"));
@@ -118,8 +118,13 @@ impl World {
         }
         host.fs.write_back();
         self.hosts.iter().for_each(|host| contents(&host.fs, "", &mut left));
-        left.extend(self.log.newest_tree().values().filter_map(|(_, body)| content_of(body)));
+        let logged: Vec<_> =
+            self.log.newest_tree().values().filter_map(|(_, body)| content_of(body)).collect();
         for content in before.iter().filter(|content| !left.contains(content)) {
+            if logged.contains(content) {
+                self.only_in_log.insert(*content);
+                continue;
+            }
             let mut written = lock(&self.written);
             let was_purged = written.purged.remove(content);
             if written.kept.remove(content).is_some() || was_purged {

@@ -187,21 +187,21 @@ impl World {
         Err("a writer cannot be removed".to_owned())
     }
 
-    /// The paths that `status` names as still ignored without a rule. Comparing the hosts does not find all of them:
-    /// each may keep the same version, while a restore has put another one into the log.
-    fn reported_pins(&mut self) -> Result<BTreeSet<String>, String> {
-        let mut paths = BTreeSet::new();
+    /// The paths that `status` names as still ignored without a rule, each with its host. Comparing the hosts does not
+    /// find all of them: each may keep the same version, while a restore has put another one into the log.
+    fn reported_pins(&mut self) -> Result<Vec<(usize, String)>, String> {
+        let mut paths = Vec::new();
         for host in &mut self.hosts {
             let lines = host.status(self.now_us)?.ignoring;
             let pins = lines.iter().filter_map(|line| line.split_once(": stays on this host"));
-            paths.extend(pins.map(|(path, _)| path.to_owned()));
+            paths.extend(pins.map(|(path, _)| (host.at, path.to_owned())));
         }
         Ok(paths)
     }
 
     /// An ignore line for each path that a rule has covered, and that the hosts and the log do not agree on.
     /// A host may also ignore a covered directory above it that the others have replicated since.
-    fn lines_for_differences(&self, pinned: &BTreeSet<String>, names_directories: bool) -> String {
+    fn lines_for_differences(&self, pinned: &[(usize, String)], names_directories: bool) -> String {
         let mut trees = vec![BTreeMap::new(); self.hosts.len()];
         self.hosts.iter().zip(&mut trees).for_each(|(host, found)| tree(&host.fs, "folder", found));
         let logged = self.log.newest_tree().keys().map(|path| format!("folder/{path}"));
@@ -209,7 +209,7 @@ impl World {
             trees.iter().flat_map(BTreeMap::keys).cloned().chain(logged).collect();
         let differing = paths.iter().filter_map(|full| {
             let path = full.strip_prefix("folder/")?;
-            let is_agreed = !pinned.contains(path)
+            let is_agreed = pinned.iter().all(|(_, it)| it != path)
                 && self.log.newest_tree().contains_key(path)
                 && trees
                     .iter()
@@ -225,6 +225,8 @@ impl World {
             }
         }
         named.retain(|path| lock(&self.written).ignored.covers(path));
+        let adopted = pinned.iter().filter(|(at, path)| self.hosts[*at].may_keep_adopted(path));
+        named.extend(adopted.map(|(_, path)| path.as_str()));
         let lines = named.into_iter().filter_map(|path| line_for(&RelPath::new(path).ok()?));
         // What does not fit into one ignore file is left for the next round.
         let mut room = IGNORE_BYTES_MAX;

@@ -51,6 +51,8 @@ pub(super) struct World {
     pub(super) committed: BTreeMap<ContentId, Option<usize>>,
     /// The hosts that had a power cut in a cluster that began without an exact past.
     pub(super) cut_without_past: Vec<usize>,
+    /// The contents of the log's tree whose last file a restored disk took away.
+    pub(super) only_in_log: BTreeSet<ContentId>,
     pub(super) strays: Strays,
     pub(super) removable: Removable,
     pub(super) written: Shared<Written>,
@@ -130,6 +132,7 @@ impl World {
             held: HashMap::new(),
             committed: BTreeMap::new(),
             cut_without_past: Vec::new(),
+            only_in_log: BTreeSet::new(),
             strays: Strays::default(),
             removable: Removable::default(),
             written,
