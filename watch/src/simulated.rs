@@ -96,6 +96,12 @@ impl Steps {
             && self.barriers.is_empty()
     }
 
+    /// Whether it has directories to list.
+    #[must_use]
+    pub fn is_walking(&self) -> bool {
+        self.watcher.walks.count() + self.watcher.fresh.len() > 0
+    }
+
     /// The state of the watcher.
     #[must_use]
     pub fn counts(&self) -> Counts {

@@ -466,6 +466,11 @@ impl Host {
         self.up.as_ref().is_some_and(|up| !up.asks.is_empty() && !up.watch.is_backed_up())
     }
 
+    /// Whether the watcher has directories to list.
+    pub(super) fn is_walking(&self) -> bool {
+        self.up.as_ref().is_some_and(|up| up.watch.is_walking())
+    }
+
     /// Whether the engine knows all that the watcher has noticed. `status` counts the rest as pending.
     pub(super) fn has_seen_all(&self) -> bool {
         let Some(up) = &self.up else { return true };

@@ -202,6 +202,9 @@ impl<'a> Site<'a> {
     /// Returns whether the daemon had work.
     fn run_daemon(&mut self, at: usize, exchange: usize) -> Result<bool, String> {
         let mut is_busy = false;
+        if exchange == 0 && self.world.conditions.lacks_watches() {
+            self.hurry_walk(at)?;
+        }
         for part in Part::ALL {
             let is_due = match part {
                 Part::Offer | Part::Fetch => self.world.now() >= self.network.links[at].slow_until,
@@ -223,6 +226,21 @@ impl<'a> Site<'a> {
             }
         }
         Ok(is_busy)
+    }
+
+    /// Without watches, each flush and each cut needs a walk. At one turn of the watcher a tick, a few dozen entries
+    /// would take seconds, and the limits of the trial would measure that.
+    fn hurry_walk(&mut self, at: usize) -> Result<(), String> {
+        for _ in 0..STEPS_MAX {
+            if !self.world.hosts[at].is_walking() {
+                break;
+            }
+            for part in [Part::Look, Part::Hear] {
+                self.cuts.iter_mut().try_for_each(|judge| judge.judge_flush(self.world))?;
+                self.world.machinery(at, part)?;
+            }
+        }
+        Ok(())
     }
 
     fn note_entry(&mut self) {
