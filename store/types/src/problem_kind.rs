@@ -92,6 +92,8 @@ problem_kinds! {
     HistoryFilling = "history-filling",
     /// Files stay ignored on the node, although their rule is gone.
     StillIgnored = "still-ignored",
+    /// An ignore file cannot be decoded, so the new files below it are not replicated.
+    IgnoreUndecodable = "ignore-undecodable",
     /// Changes below a directory of another writer were set aside on the node.
     SetAside = "set-aside",
     /// The node is the writer of a service whose directory it does not replicate.

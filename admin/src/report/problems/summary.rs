@@ -54,6 +54,7 @@ fn wording(kind: Kind) -> (&'static str, &'static str, Remedy) {
         Kind::SnapshotIncomplete => ("A snapshot is incomplete", "Start offline hosts, or delete the snapshot", Here("pickbox snapshot list")),
         Kind::HistoryFilling => ("Still fetching old versions", "Keep the other hosts online until it is done", Manual),
         Kind::StillIgnored => ("Files stay ignored without a rule", "Release them, or keep them ignored", Here("pickbox status")),
+        Kind::IgnoreUndecodable => ("An ignore file cannot be decoded", "Save it as UTF-8", Here("pickbox status")),
         Kind::SetAside => ("Its changes were set aside", "Make such changes on the directory's writer", Manual),
         Kind::ServiceUnreplicated => ("The data of its service is not replicated", "See why on {host}", There("pickbox status")),
         Kind::ServiceExposed => ("The data of a service is not private", "Move the service to another folder", There("pickbox status")),
