@@ -20,8 +20,7 @@ impl Securer {
     ) -> Result<Option<Secured>, Obstacle> {
         let Source { dir, name, file } = source;
         // The journal of a dead program is rolled back now. After the turn, that would be a change of a former writer.
-        if OpenDatabase::open(dir, name)
-            .is_some_and(|it| it.needs_rollback(dir) && recover(dir, &it))
+        if OpenDatabase::open(dir, name).is_surely(|it| it.needs_rollback(dir) && recover(dir, it))
         {
             return Ok(None);
         }
@@ -101,9 +100,11 @@ impl Securer {
 /// The state of a database, before it is read.
 fn look_at(order: &FileOrder, source: &Source) -> Result<(OpenDatabase, Secured), Obstacle> {
     let stamp = DatabaseStamp::of(&source.dir, &source.name)
+        .present()
         .filter(|it| source.file.stat().is_ok_and(|own| own.same_inode(&it.database)));
-    let (stamp, database) =
-        stamp.zip(OpenDatabase::open(&source.dir, &source.name)).ok_or(Obstacle::Changed)?;
+    let (stamp, database) = stamp
+        .zip(OpenDatabase::open(&source.dir, &source.name).present())
+        .ok_or(Obstacle::Changed)?;
     let has_other_writer = order.has_other_writer(&source.file);
     let secured = Secured {
         stat: stamp.database,

@@ -228,7 +228,7 @@ impl Engine {
             }
             Found::Unknown(error) => return Err(failed_at(path)(error)),
         };
-        if let Some(database) = dir.database_beside(&name) {
+        if let Some(database) = dir.database_beside(&name).known().map_err(failed_at(path))? {
             draft.unsurveyed.insert(parent.join(&database), Suspicion::Unknown);
             return Ok(Finding::Nothing);
         }
@@ -255,6 +255,15 @@ impl Engine {
             Kind::Special => LeftOut::Special,
             Kind::File if is_ignore_file(&name) && stat.size > IGNORE_BYTES_MAX => {
                 LeftOut::LongRules
+            }
+            // A cut without the new file would be a state that never existed.
+            Kind::File | Kind::Symlink
+                if record.is_none()
+                    && !is_ignore_file(&name)
+                    && self.has_undecodable_rules(path, &draft.rules)? =>
+            {
+                self.sightings.left_out.insert(path.clone(), LeftOut::UndecodableRules);
+                return Err(Interruption::File(path.clone(), Obstacle::Unreadable));
             }
             _ if path.checked().is_err() => {
                 return Err(Interruption::File(path.clone(), Obstacle::Unreadable));
@@ -523,7 +532,7 @@ fn has_no_new_commits(service: &ServiceCuts, Sight { path, dir, name, stat }: &S
         Some(stamp) => stamp.is_current(dir, name),
         None => {
             !may_be_database(stat)
-                || filled_wal(dir, name).is_none()
+                || !filled_wal(dir, name).may_exist()
                 || !has_side_content(dir, name)
         }
     }
