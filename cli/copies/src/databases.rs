@@ -58,10 +58,12 @@ impl WaitingDatabases {
         let mut placer = known.unwrap_or_else(|| DatabasePlacer::new(self.now_ms()));
         loop {
             let stamp = dir
-                .stat(name)
-                .ok()
+                .look(name)
                 .filter(|stat| may_be_database(stat) || is_empty(stat))
                 .and_then(|_| DatabaseStamp::of(dir, name));
+            let stamp = stamp
+                .known()
+                .map_err(|error| hindered(dir, name, &DatabaseWait::Failed(error.to_string())))?;
             let Some(stamp) = stamp else { return Ok(None) };
             let attempt = Attempt {
                 at: (dir, name),
@@ -111,8 +113,9 @@ pub(crate) fn take_side_files(
     dir: &Dir,
     mut keep: impl FnMut(&Name) -> Result<(), FolderError>,
 ) -> Result<(), FolderError> {
-    for (kind, name) in held.into_iter().flat_map(|held| held.side_files(dir)) {
-        let has_commits = kind == SideFile::Wal && dir.stat(&name).is_ok_and(|stat| stat.size > 0);
+    let Some(held) = held else { return Ok(()) };
+    for (kind, name) in held.side_files(dir)? {
+        let has_commits = kind == SideFile::Wal && dir.look(&name).may_be(|stat| stat.size > 0);
         match if has_commits { keep(&name) } else { dir.unlink(&name) } {
             Ok(()) | Err(FolderError::Absent(_)) => {}
             Err(error) => return Err(error),

@@ -191,7 +191,7 @@ fn database_of(path: &RelPath) -> Option<RelPath> {
 
 /// Whether a name is that of a side file which this host made for a database. It stays as long as that does.
 fn is_side_file(dir: &Dir, name: &Name, ledger: &WrittenFiles) -> bool {
-    dir.database_beside(name).is_some_and(|database| dir.stat(&database).is_ok())
+    dir.database_beside(name).may_be(|database| dir.look(database).may_exist())
         && ledger.bodies(&dir.path().join(name)).next().is_none()
 }
 

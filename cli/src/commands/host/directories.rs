@@ -9,7 +9,7 @@ use pickbox_host::exit::CliError;
 use pickbox_host::files::{Directory, PRIVATE_DIRECTORY};
 use pickbox_raft::terminal::{shell_path, shell_word};
 use pickbox_setup::for_services::{make_directories, run_program};
-use pickbox_store::ignored::IGNORE_FILE;
+use pickbox_store::ignored::{IGNORE_FILE, encoding};
 use serde::{Deserialize, Serialize};
 
 use crate::commands::hook::find_program;
@@ -213,10 +213,11 @@ fn is_below_top(path: &Path) -> bool {
 /// The paths that the ignore file at the top of a folder spells out. A wildcard stands for what programs create themselves.
 pub(super) fn ignored_by_name(top: &Path) -> Vec<PathBuf> {
     let bytes = Directory::open(top).and_then(|it| it.inode(IGNORE_FILE)?.read());
-    let text =
-        pickbox_host::text::text_input::decode(&bytes.unwrap_or_default()).unwrap_or_default();
+    let bytes = bytes.unwrap_or_default();
+    let text = encoding::decode(&bytes).unwrap_or_default();
     let lines = text
-        .lines()
+        .split(|byte| *byte == b'\n')
+        .filter_map(|line| str::from_utf8(line).ok())
         .filter(|line| !line.starts_with(['#', '!']) && !line.contains(['*', '?', '[', '\\']));
     let mut paths: Vec<_> = lines
         .map(|line| PathBuf::from(line.trim_end().trim_matches('/')))
