@@ -7,7 +7,7 @@ use crossbeam_channel::{Receiver, Sender, select};
 use pickbox_raft::clock;
 
 use crate::contents::history::{Evicted, HistoryStore, TrimError};
-use crate::folder::{Dir, Folder, FolderError};
+use crate::folder::{Dir, Folder, FolderError, Found};
 use crate::history_rows::HISTORY_KEPT_MS;
 use crate::index::Reader;
 use crate::name::RelPath;
@@ -136,7 +136,7 @@ fn log_evicted(why: &str, evicted: Result<Evicted, TrimError>) {
     }
 }
 
-/// Does one job.
+/// Does one job. If a file or directory cannot be opened, the whole file system is synced.
 ///
 /// # Errors
 /// The first path that could not be synced. A file that is gone is no error.
@@ -148,20 +148,22 @@ pub fn sync(folder: &Folder, job: &SyncJob) -> Result<(), String> {
             directories.insert(path.clone());
             continue;
         };
-        let Ok(dir) = folder.dir(&parent) else { continue };
-        match dir.open_read(&name) {
+        match folder.dir(&parent).and_then(|dir| dir.open_read(&name)).into() {
             // Mode and time too: the log entries that hold them are about to be dropped.
-            Ok(file) => file.sync_all().map_err(|error| format!("{path}: {error}"))?,
-            Err(FolderError::WrongKind(_)) => {
+            Found::Present(file) => file.sync_all().map_err(|error| format!("{path}: {error}"))?,
+            Found::Absent => {}
+            Found::Unknown(FolderError::WrongKind(_)) => {
                 directories.insert(path.clone());
             }
-            Err(_) => {}
+            Found::Unknown(_) => return sync_all(folder.root()),
         }
         directories.insert(parent);
     }
     for directory in directories {
-        if let Ok(dir) = folder.dir(&directory) {
-            dir.sync().map_err(|error| error.to_string())?;
+        match folder.dir(&directory).into() {
+            Found::Present(dir) => dir.sync().map_err(|error| error.to_string())?,
+            Found::Absent => {}
+            Found::Unknown(_) => return sync_all(folder.root()),
         }
     }
     Ok(())
@@ -176,6 +178,17 @@ mod tests {
     use super::*;
     use crate::content_id::ContentId;
     use crate::name::Name;
+
+    #[test]
+    fn a_file_that_cannot_be_opened_is_not_taken_for_synced() {
+        let fs = crate::folder::simulated::FileSystem::new();
+        fs.make_dir("folder").unwrap();
+        fs.write("folder/file", b"placed").unwrap();
+        let folder = fs.folder("folder").unwrap();
+        fs.set_hook(Some(Box::new(|_| Err(rustix::io::Errno::IO))));
+        let job = SyncJob::Files([RelPath::new("file").unwrap()].into());
+        assert!(sync(&folder, &job).is_err());
+    }
 
     /// The age of the objects is checked once an hour, however many there are.
     #[test]

@@ -145,6 +145,52 @@ mod tests {
         assert!(calls > 0);
     }
 
+    /// The calls in a text whose error is dropped where it arises, each with what follows it.
+    fn dropped_errors(text: &str, calls: &[&str]) -> Vec<String> {
+        let drops = [".ok()", ".is_ok", ".is_err()", ".map_or", ".unwrap_or", ".into_iter()"];
+        let mut found = Vec::new();
+        for (at, call) in calls.iter().flat_map(|call| text.match_indices(call)) {
+            let arguments = &text[at + call.len()..];
+            let statement = text[..at].rsplit([';', '{', '}', '&']).next().unwrap_or_default();
+            let rest = after_arguments(arguments).trim_start();
+            let is_dropped = drops.iter().any(|it| rest.starts_with(it))
+                || statement.contains("let Ok(") && !rest.starts_with('?');
+            // Without a name, `stat` asks an open file.
+            if is_dropped && !(call == ".stat(" && arguments.starts_with(')')) {
+                found.push(format!("{call}..){rest:.40}"));
+            }
+        }
+        found
+    }
+
+    /// The same holds around the engine, where an error may also be matched. A database cannot be judged without
+    /// opening its files, so there that counts as a look too.
+    #[test]
+    fn nor_does_the_rest_of_the_store_or_the_watcher() {
+        let paths: Vec<_> =
+            ["store", "store/fs", "watch"].into_iter().flat_map(production).collect();
+        let mut dropped = Vec::new();
+        for path in &paths {
+            let mut calls = vec![".stat(", ".list(", ".read_link("];
+            if ["/sqlite", "/databases", "/syncer"].iter().any(|part| path.contains(part)) {
+                calls.extend([".open_read(", ".read_small("]);
+            }
+            let found = dropped_errors(&code(&read(path)).concat(), &calls);
+            dropped.extend(found.into_iter().map(|call| format!("{path}: {call}")));
+        }
+        assert!(paths.iter().any(|path| path.starts_with("watch/")));
+        assert!(dropped.is_empty(), "use `look`, `names` or `file`: {dropped:#?}");
+    }
+
+    #[test]
+    fn a_dropped_error_is_found_in_each_form() {
+        let count = |text| dropped_errors(text, &[".stat("]).len();
+        let dropped =
+            ["d.stat(&n(x)?)  .ok();", "d.stat(n).is_ok_and(f)", "let Ok(s) = d.stat(n) else {"];
+        assert_eq!(dropped.map(count), [1; 3]);
+        assert_eq!(["d.stat(n)?;", "f.stat().ok()", "match d.stat(n) {"].map(count), [0; 3]);
+    }
+
     /// What follows the bracket that closes a call.
     fn after_arguments(text: &str) -> &str {
         let mut depth = 1;

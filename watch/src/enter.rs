@@ -117,7 +117,7 @@ impl Watcher {
         // Linux queues the events of a rename or removal before it unlocks the parent, and reading the parent waits for
         // that lock.
         matches!(parent.stat(&key.name), Err(FolderError::Absent(_)))
-            && parent.list().is_ok_and(|mut listing| listing.next().transpose().is_ok())
+            && parent.first_names(1).surely_exists()
     }
 
     fn found(&mut self, current: &mut Current, entry: ListedEntry, lane: &mut Lane, now: Instant) {
@@ -132,11 +132,15 @@ impl Watcher {
         }
         let reason = if is_fresh { Hint::SCANNED.with(Hint::FRESH) } else { Hint::SCANNED };
         self.note(&key, NameEvent::Found(reason), now);
-        let stat = || current.dir.stat(&key.name).ok();
+        let stat = || current.dir.look(&key.name).present();
         if is_fresh && let Some(stat) = stat().filter(|stat| stat.kind != Kind::Directory) {
             self.dirty.found(&key, stat.ctime);
         }
-        let kind = entry.kind.or_else(|| stat().map(|stat| stat.kind));
+        // A directory that is not entered gets no watch.
+        let may_be_directory = entry.kind.map_or_else(
+            || current.dir.look(&key.name).may_be(|stat| stat.kind == Kind::Directory),
+            |kind| kind == Kind::Directory,
+        );
         // In a directory without a watch, no event tells that another one has taken the name.
         let is_known = |id| {
             let node = self.tree.get(id).filter(|_| self.tree.is_linked(id));
@@ -144,7 +148,7 @@ impl Watcher {
         };
         let looks_after_itself = current.why == EnterReason::Sweep
             && self.tree.child(current.id, &key.name).is_some_and(is_known);
-        if kind == Some(Kind::Directory) && !looks_after_itself {
+        if may_be_directory && !looks_after_itself {
             let why = if current.why == EnterReason::Walk {
                 EnterReason::Walk
             } else {

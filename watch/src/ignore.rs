@@ -77,6 +77,6 @@ impl Watcher {
         }
         let path: RelPath = dir.path().join(&mark.key.name);
         let ignored = |is_dir| self.ignored.by(&path, is_dir).is_some();
-        ignored(false) && ignored(true) && dir.stat(&mark.key.name).is_ok()
+        ignored(false) && ignored(true) && dir.look(&mark.key.name).surely_exists()
     }
 }

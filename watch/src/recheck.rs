@@ -9,6 +9,7 @@ use pickbox_types::observation::{Hint, Place};
 
 use crate::dirty::NameEvent;
 use crate::lane::EnterReason;
+use crate::reach::Unreached;
 use crate::tree::DirId;
 use crate::unreadable::Tried;
 use crate::watcher::Watcher;
@@ -26,6 +27,8 @@ impl Watcher {
             if open.as_ref().is_none_or(|(id, _)| *id != key.dir) {
                 open = match self.reach(key.dir) {
                     Ok((Place::Folder, dir)) => Some((key.dir, dir)),
+                    // The next round tries again.
+                    Err(Unreached::Failed(_, FolderError::Other { .. })) => continue,
                     _ => None,
                 };
             }
@@ -84,9 +87,9 @@ impl Watcher {
     }
 }
 
-/// Whether another file system, a bind mount or a subvolume begins at a path.
+/// Whether another file system, a bind mount or a subvolume certainly begins at a path.
 fn is_mount(folder: &Folder, path: &RelPath) -> bool {
-    let stat = path.split().and_then(|(above, name)| folder.dir(&above).ok()?.stat(&name).ok());
+    let stat = folder.look(path).present();
     stat.is_some_and(|stat| stat.dev != folder.identity().dev)
         || stat.is_some() && folder.dir(path).is_err_and(|error| error.errno() == Errno::XDEV)
 }

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use inotify::EventMask;
-use pickbox_fs::{Dir, FolderError, Kind, Stat};
+use pickbox_fs::{Dir, FolderError, Found, Kind, Stat};
 use pickbox_types::ignored::is_ignore_file;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::observation::{Flushed, Hint, Observation, Place, Seen, Sighting};
@@ -248,7 +248,8 @@ impl Watcher {
         if !mark.is_newborn(now) {
             return false;
         }
-        let Ok(stat) = dir.stat(&mark.key.name) else { return false };
+        let found = dir.look(&mark.key.name);
+        let Found::Present(stat) = found else { return found.may_exist() };
         is_untouched(&stat)
             && (stat.kind != Kind::File
                 || stat.size == 0

@@ -2,7 +2,7 @@
 
 use pickbox_types::name::{Name, RelPath};
 
-use crate::{Dir, Folder, FolderError, Stat};
+use crate::{Dir, File, Folder, FolderError, Stat};
 
 /// What a look has found. A question to it says on which side a failed look counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +23,12 @@ impl<T> From<Result<T, FolderError>> for Found<T> {
             Err(FolderError::Absent(_) | FolderError::NotDirectory(_)) => Self::Absent,
             Err(error) => Self::Unknown(error),
         }
+    }
+}
+
+impl<T> From<Option<T>> for Found<T> {
+    fn from(known: Option<T>) -> Self {
+        known.map_or(Self::Absent, Self::Present)
     }
 }
 
@@ -49,6 +55,31 @@ impl<T> Found<T> {
         !matches!(self, Self::Absent)
     }
 
+    /// What is there, for a caller that does the cautious thing both if it is absent and if it is unknown.
+    #[must_use]
+    pub fn present(self) -> Option<T> {
+        if let Self::Present(value) = self { Some(value) } else { None }
+    }
+
+    /// Looks further at what is there.
+    pub fn and_then<U>(self, look: impl FnOnce(T) -> Found<U>) -> Found<U> {
+        match self {
+            Self::Present(value) => look(value),
+            Self::Absent => Found::Absent,
+            Self::Unknown(error) => Found::Unknown(error),
+        }
+    }
+
+    /// Converts what is there.
+    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Found<U> {
+        self.and_then(|value| Found::Present(convert(value)))
+    }
+
+    /// Counts what is there as absent unless it passes a test.
+    pub fn filter(self, test: impl FnOnce(&T) -> bool) -> Self {
+        self.and_then(|value| if test(&value) { Self::Present(value) } else { Self::Absent })
+    }
+
     /// What is there, for a caller that cannot go on without knowing.
     ///
     /// # Errors
@@ -66,6 +97,14 @@ impl Dir {
     /// Looks at a name, without following a symlink.
     pub fn look(&self, name: &Name) -> Found {
         self.stat(name).into()
+    }
+
+    /// Opens the regular file at a name for reading. Anything else counts as absent.
+    pub fn file(&self, name: &Name) -> Found<File> {
+        match self.open_read(name) {
+            Err(FolderError::WrongKind(_)) => Found::Absent,
+            opened => opened.into(),
+        }
     }
 
     /// The first `most` names. A listing that fails halfway is unknown as a whole.

@@ -4,12 +4,13 @@ use std::ops::Range;
 
 use pickbox_types::name::Name;
 use pickbox_types::sqlite::{DatabaseHeader, HEADER_BYTES, MAGIC_BYTES, SideFile};
+use rustix::io::Errno;
 
-use super::{Dir, File, Kind};
+use super::{Dir, File, FolderError, Found, Kind};
 use crate::lease::LockRequest;
 
 impl File {
-    /// Its header, if it is a database.
+    /// Its header, if it is a database and can be read. [`Dir::database`] tells those two apart.
     #[must_use]
     pub fn database_header(&self) -> Option<DatabaseHeader> {
         DatabaseHeader::parse(&self.read_up_to(HEADER_BYTES).ok()?)
@@ -60,29 +61,53 @@ impl File {
 }
 
 impl Dir {
+    /// Opens the file at a name and reads its header. It is absent also if it is no database.
+    pub fn database(&self, name: &Name) -> Found<(File, DatabaseHeader)> {
+        self.first_bytes(name, HEADER_BYTES)
+            .and_then(|(file, bytes)| DatabaseHeader::parse(&bytes).map(|it| (file, it)).into())
+    }
+
+    fn first_bytes(&self, name: &Name, most: usize) -> Found<(File, Vec<u8>)> {
+        self.file(name).and_then(|file| match file.read_up_to(most) {
+            Ok(bytes) => Found::Present((file, bytes)),
+            Err(error) => {
+                Found::Unknown(self.error(name, Errno::from_io_error(&error).unwrap_or(Errno::IO)))
+            }
+        })
+    }
+
     /// The name of the database to which a journal or shared-memory file with this name belongs, or would belong. For
     /// other names, this makes no system call.
-    #[must_use]
-    pub fn database_beside(&self, name: &Name) -> Option<Name> {
-        let (kind, database) = SideFile::parse_name(name)?;
-        if self.stat(name).is_ok_and(|stat| stat.kind != Kind::File) {
-            return None;
+    pub fn database_beside(&self, name: &Name) -> Found<Name> {
+        let Some((kind, database)) = SideFile::parse_name(name) else { return Found::Absent };
+        if self.look(name).is_surely(|stat| stat.kind != Kind::File) {
+            return Found::Absent;
         }
-        let first_bytes = || self.open_read(name).ok()?.read_up_to(MAGIC_BYTES).ok();
-        let is_side_file = match self.stat(&database) {
-            Ok(stat) if stat.kind != Kind::File => false,
+        let begins = |test: &dyn Fn(&[u8]) -> bool| match self.first_bytes(name, MAGIC_BYTES) {
+            // A file that this process may not read cannot be sent either.
+            Found::Unknown(FolderError::Blocked { .. }) => Found::Absent,
+            found => found.filter(|(_, bytes)| test(bytes)).map(drop),
+        };
+        let has_magic = || begins(&|bytes| kind.has_magic(bytes));
+        let beside = match self.look(&database) {
+            Found::Present(stat) if stat.kind != Kind::File => Found::Absent,
             // A database is empty until its first commit, and a journal begins with zeros until it is synced.
-            Ok(stat) if stat.size == 0 => {
-                first_bytes().is_some_and(|it| kind.has_magic(&it) || it == [0; MAGIC_BYTES])
+            Found::Present(stat) if stat.size == 0 => {
+                begins(&|bytes| kind.has_magic(bytes) || bytes == [0; MAGIC_BYTES])
             }
-            Ok(_) => match self.open_read(&database) {
-                Ok(file) => file.database_header().is_some(),
-                Err(_) => first_bytes().is_some_and(|it| kind.has_magic(&it)),
+            Found::Present(_) => match self.database(&database) {
+                // Its permissions will not change by themselves, so the file beside it has to tell.
+                Found::Unknown(FolderError::Blocked { .. }) => has_magic(),
+                found => found.map(drop),
             },
             // Elsewhere it would damage the next database with that name.
-            Err(_) => first_bytes().is_some_and(|it| kind.has_magic(&it)),
+            Found::Absent => has_magic(),
+            Found::Unknown(error) => Found::Unknown(error),
         };
-        is_side_file.then_some(database)
+        match beside {
+            Found::Unknown(_) if has_magic().surely_exists() => Found::Present(database),
+            beside => beside.map(|()| database),
+        }
     }
 }
 
@@ -115,7 +140,7 @@ mod tests {
         std::fs::create_dir(dir.path().join("app-journal")).unwrap();
         let folder = Folder::open(dir.path()).unwrap();
         let is_side =
-            |name: &str| folder.root().database_beside(&Name::new(name).unwrap()).is_some();
+            |name: &str| folder.root().database_beside(&Name::new(name).unwrap()).surely_exists();
         for (name, _, expected) in files {
             assert_eq!(is_side(name), expected, "{name}");
         }

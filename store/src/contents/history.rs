@@ -34,7 +34,7 @@ use self::packs::{PACKS_MAX, Packs};
 use self::room::Removable;
 use super::staging::hash_file;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
-use crate::folder::{Dir, File, FolderError, Kind, Properties, Space, Stat};
+use crate::folder::{Dir, File, FolderError, Found, Kind, Properties, Space, Stat};
 use crate::index::{Claims, IndexError, Reader};
 use crate::name::Name;
 use crate::owner::Ids;
@@ -492,10 +492,14 @@ impl HistoryStore {
         if unsynced.is_empty() {
             return;
         }
-        let Ok(dir) = packs::directory(&self.dir) else { return };
-        let files = unsynced.into_iter().filter_map(|it| dir.open_ours(&packs::pack_name(it)).ok());
-        let synced = files.map(|file| file.sync_data()).fold(Ok(()), Result::and);
-        if let Err(error) = synced.and_then(|()| dir.sync().map_err(std::io::Error::other)) {
+        let synced = packs::directory(&self.dir).and_then(|dir| {
+            let sync = |pack| match Found::from(dir.open_ours(&packs::pack_name(pack))).known()? {
+                Some(file) => file.sync_data().map_err(|error| self.failure(&error)),
+                None => Ok(()),
+            };
+            unsynced.into_iter().map(sync).fold(Ok(()), Result::and).and_then(|()| dir.sync())
+        });
+        if let Err(error) = synced {
             log::warn!("event=history_failed error=\"{error}\"");
             self.packs().failures += 1;
         }
@@ -539,7 +543,7 @@ impl HistoryStore {
     #[must_use]
     pub fn has(&self, content: ContentId) -> bool {
         let Some((group, object)) = names(content) else { return false };
-        self.dir.open_dir(&group).is_ok_and(|dir| dir.stat(&object).is_ok())
+        Found::from(self.dir.open_dir(&group)).and_then(|dir| dir.look(&object)).surely_exists()
     }
 
     /// Opens an object without reading it. The reader must verify it.

@@ -70,7 +70,8 @@ impl Remnants {
     /// Those that a start finds.
     pub(super) fn found_in(dir: &Dir) -> Self {
         let mut remnants = Self::default();
-        let names = dir.list().into_iter().flatten().flatten().map(|entry| entry.name);
+        // Without them, pulls only begin anew.
+        let names = dir.names().present().into_iter().flatten();
         for name in names.filter(|name| name.as_bytes().starts_with(PREFIX.as_bytes())) {
             remnants.keep(dir, &name, None, RESUME_WAIT);
         }

@@ -391,7 +391,7 @@ impl Partial {
     }
 
     fn is_there(&self, dir: &Dir) -> bool {
-        dir.stat(&self.name).is_ok()
+        dir.look(&self.name).surely_exists()
     }
 
     /// Gives the file its name. An older file with the same bytes may be there, perhaps not synced: this one replaces

@@ -434,7 +434,8 @@ mod tests {
         fs::write(temporary.path().join("db-wal"), wal).unwrap();
         let folder = Folder::open(temporary.path()).unwrap();
         let (dir, name) = (folder.root(), |text: &str| Name::new(text).unwrap());
-        let source = (dir.reopen().unwrap(), OpenDatabase::open(dir, &name("db")).unwrap());
+        let source =
+            (dir.reopen().unwrap(), OpenDatabase::open(dir, &name("db")).present().unwrap());
         let target = dir.create_new(&name("copy")).unwrap();
         let mut copy =
             DatabaseCopy::new(source, target, CopyEffort::Unnoticed, (dir, name("spare")));
@@ -485,7 +486,8 @@ mod tests {
         let mut last = commit(0);
         let folder = Folder::open(temporary.path()).unwrap();
         let (dir, name) = (folder.root(), |text: &str| Name::new(text).unwrap());
-        let source = (dir.reopen().unwrap(), OpenDatabase::open(dir, &name("db")).unwrap());
+        let source =
+            (dir.reopen().unwrap(), OpenDatabase::open(dir, &name("db")).present().unwrap());
         let target = dir.create_new(&name("copy")).unwrap();
         let mut copy =
             DatabaseCopy::new(source, target, CopyEffort::Delaying, (dir, name("spare")));
@@ -506,7 +508,8 @@ mod tests {
         log(&[(2, 7, 4), (3, 6, 0)]).unwrap();
         let folder = Folder::open(temporary.path()).unwrap();
         let (dir, name) = (folder.root(), |text: &str| Name::new(text).unwrap());
-        let source = (dir.reopen().unwrap(), OpenDatabase::open(dir, &name("db")).unwrap());
+        let source =
+            (dir.reopen().unwrap(), OpenDatabase::open(dir, &name("db")).present().unwrap());
         let target = dir.create_new(&name("copy")).unwrap();
         let mut copy =
             DatabaseCopy::new(source, target, CopyEffort::Unnoticed, (dir, name("spare")));
@@ -533,7 +536,8 @@ mod tests {
     fn version_in(dir: &Path) -> Option<LiveFile> {
         let folder = Folder::open(dir).unwrap();
         let (dir, name) = (folder.root(), |text: &str| Name::new(text).unwrap());
-        let source = (dir.reopen().unwrap(), OpenDatabase::open(dir, &name("db")).unwrap());
+        let source =
+            (dir.reopen().unwrap(), OpenDatabase::open(dir, &name("db")).present().unwrap());
         let target = dir.create_new(&name("copy")).unwrap();
         let mut copy = DatabaseCopy::new(source, target, CopyEffort::LogOnly, (dir, name("spare")));
         while !copy.step(&mut [0; 1_024]).ok()? {}

@@ -7,7 +7,7 @@ use pickbox_types::sqlite::{
 };
 use rustix::io::Errno;
 
-use crate::folder::{Dir, File, Folder, FolderError, Kind, Properties, Stat, processes};
+use crate::folder::{Dir, File, Folder, FolderError, Found, Kind, Properties, Stat, processes};
 use crate::lease::Lease;
 use crate::name::{Name, RelPath};
 use crate::time::Time;
@@ -31,12 +31,16 @@ pub struct DatabaseStamp {
 }
 
 impl DatabaseStamp {
-    /// `None` if nothing is at that name.
-    #[must_use]
-    pub fn of(dir: &Dir, name: &Name) -> Option<Self> {
-        let (database, wal) = (dir.stat(name).ok()?, filled_wal(dir, name));
-        let is_racy = wal.iter().chain([&database]).any(|stat| may_hide_writes(dir, stat));
-        Some(Self { database, wal, is_racy })
+    /// It is unknown if the look at either file fails.
+    pub fn of(dir: &Dir, name: &Name) -> Found<Self> {
+        dir.look(name).and_then(|database| {
+            let wal = match filled_wal(dir, name).known() {
+                Ok(wal) => wal,
+                Err(error) => return Found::Unknown(error),
+            };
+            let is_racy = wal.iter().chain([&database]).any(|stat| may_hide_writes(dir, stat));
+            Found::Present(Self { database, wal, is_racy })
+        })
     }
 
     pub(crate) fn is_like(&self, other: &Self) -> bool {
@@ -47,9 +51,9 @@ impl DatabaseStamp {
         is_same_wal && self.database.same_content_hint(&other.database)
     }
 
-    /// Whether the files at a name are still like this.
+    /// Whether the files at a name are certainly still like this.
     pub(crate) fn is_current(&self, dir: &Dir, name: &Name) -> bool {
-        Self::of(dir, name).is_some_and(|now| now.is_like(self))
+        Self::of(dir, name).is_surely(|now| now.is_like(self))
     }
 }
 
@@ -62,18 +66,26 @@ pub(crate) struct OpenDatabase {
 }
 
 impl OpenDatabase {
-    /// `None` if the file is no database, or cannot be read.
-    pub(crate) fn open(dir: &Dir, name: &Name) -> Option<Self> {
-        let file = dir.open_read(name).ok()?;
-        Some(Self { name: name.clone(), header: file.database_header()?, file })
+    /// It is absent also if the file is no database. A file that cannot be read counts as none if it certainly has no
+    /// side files: it then is its whole content, and a damaged one must not wait for its repair for ever.
+    pub(crate) fn open(dir: &Dir, name: &Name) -> Found<Self> {
+        match dir.database(name) {
+            Found::Unknown(_) if !may_have_side_files(dir, name) => Found::Absent,
+            found => found.map(|(file, header)| Self { name: name.clone(), file, header }),
+        }
     }
 
     /// Opens an empty file that is to become the database `next`. A connection makes such a file, and SQLite writes the
     /// header only with the first commit.
-    pub(super) fn open_empty(dir: &Dir, name: &Name, next: DatabaseHeader) -> Option<Self> {
-        let file = dir.open_read(name).ok().filter(|it| it.stat().is_ok_and(|it| is_empty(&it)))?;
+    pub(super) fn open_empty(dir: &Dir, name: &Name, next: DatabaseHeader) -> Found<Self> {
         let header = DatabaseHeader::of_empty_file(next.page_bytes);
-        Some(Self { name: name.clone(), file, header })
+        let file = match dir.look(name).filter(is_empty).and_then(|_| dir.file(name)) {
+            // No connection can be followed into a file that this process may not read.
+            Found::Unknown(FolderError::Blocked { .. }) => Found::Absent,
+            found => found,
+        };
+        let still_empty = file.filter(|file| file.stat().is_ok_and(|stat| is_empty(&stat)));
+        still_empty.map(|file| Self { name: name.clone(), file, header })
     }
 
     fn is_empty(&self) -> bool {
@@ -83,10 +95,9 @@ impl OpenDatabase {
     /// Opens one of its side files, if that exists. An empty one may count as absent.
     pub(crate) fn side_file(&self, dir: &Dir, kind: SideFile) -> Result<Option<File>, FolderError> {
         let Some(name) = kind.name_beside(&self.name) else { return Ok(None) };
-        match dir.open_read(&name) {
-            Err(FolderError::Absent(_) | FolderError::WrongKind(_)) => Ok(None),
-            Err(_) if dir.stat(&name).is_ok_and(|stat| stat.size == 0) => Ok(None),
-            opened => opened.map(Some),
+        match dir.file(&name) {
+            Found::Unknown(_) if dir.look(&name).is_surely(|stat| stat.size == 0) => Ok(None),
+            found => found.known(),
         }
     }
 
@@ -129,7 +140,7 @@ impl OpenDatabase {
     fn side_content(&self, dir: &Dir) -> SideContent {
         if self.needs_rollback(dir) {
             SideContent::HotJournal
-        } else if filled_wal(dir, &self.name).is_some() {
+        } else if filled_wal(dir, &self.name).may_exist() {
             SideContent::Log
         } else {
             SideContent::Nothing
@@ -150,7 +161,7 @@ impl OpenDatabase {
     /// How long a copy should wait because it could not be trusted yet: the last connection has just moved its log into
     /// the file. That is at most one tick of the kernel; a coarser clock is not waited for.
     pub(crate) fn settles_in_ms(&self, dir: &Dir) -> u64 {
-        if !self.header.uses_wal || filled_wal(dir, &self.name).is_some() {
+        if !self.header.uses_wal || filled_wal(dir, &self.name).surely_exists() {
             return 0;
         }
         self.file.stat().map_or(0, |stat| (TICK_MS + 1).saturating_sub(age_ms(dir, &stat)))
@@ -213,7 +224,7 @@ pub(super) fn create_journal(
 /// Whether the side files of the database at a name may add something to it.
 #[must_use]
 pub fn has_side_content(dir: &Dir, name: &Name) -> bool {
-    OpenDatabase::open(dir, name).is_some_and(|it| it.side_content(dir) != SideContent::Nothing)
+    OpenDatabase::open(dir, name).may_be(|it| it.side_content(dir) != SideContent::Nothing)
 }
 
 /// Whether a file has the kind and size of a database.
@@ -231,23 +242,39 @@ pub fn is_empty(stat: &Stat) -> bool {
 /// Names a process that uses the file at a name. A confined daemon can tell only those that have a lock.
 #[must_use]
 pub fn user_of(dir: &Dir, name: &Name) -> Option<String> {
-    let file = dir.open_read(name).ok()?;
+    let file = dir.file(name).present()?;
     let opener = || processes::opener_of(&file.stat().ok()?);
     file.locked_by(SHARED_LOCK).or_else(opener).map(processes::describe)
 }
 
-/// The write-ahead log beside a database, unless it is empty. Readers make an empty one.
-pub(crate) fn filled_wal(dir: &Dir, database: &Name) -> Option<Stat> {
-    let wal = dir.stat(&SideFile::Wal.name_beside(database)?).ok();
-    wal.filter(|wal| wal.kind == Kind::File && wal.size > 0)
+/// Opens a file and takes a lease on it, which holds up the programs that open it for writing.
+pub(super) fn leased(dir: &Dir, name: &Name) -> Option<File> {
+    dir.file(name).present().filter(File::hold_lease)
 }
 
-/// Whether the file at a path is a database with a [`filled_wal`].
+/// Looks at a side file. A name that is too long for one has none.
+pub(super) fn look_beside(dir: &Dir, database: &Name, kind: SideFile) -> Found {
+    match Found::from(kind.name_beside(database)).and_then(|name| dir.look(&name)) {
+        Found::Unknown(error) if error.errno() == Errno::NAMETOOLONG => Found::Absent,
+        found => found,
+    }
+}
+
+fn may_have_side_files(dir: &Dir, database: &Name) -> bool {
+    SideFile::NAMED.into_iter().any(|kind| look_beside(dir, database, kind).may_exist())
+}
+
+/// The write-ahead log beside a database, unless it is empty. Readers make an empty one.
+pub(crate) fn filled_wal(dir: &Dir, database: &Name) -> Found {
+    look_beside(dir, database, SideFile::Wal).filter(|wal| wal.kind == Kind::File && wal.size > 0)
+}
+
+/// Whether the file at a path may be a database with a [`filled_wal`].
 pub(crate) fn is_database_with_wal(folder: &Folder, path: &RelPath, seen: &Stat) -> bool {
     path.split().filter(|_| may_be_database(seen)).is_some_and(|(parent, name)| {
-        let is_it =
-            |dir| filled_wal(&dir, &name).is_some() && OpenDatabase::open(&dir, &name).is_some();
-        folder.dir(&parent).is_ok_and(is_it)
+        Found::from(folder.dir(&parent)).may_be(|dir| {
+            filled_wal(dir, &name).may_exist() && OpenDatabase::open(dir, &name).may_exist()
+        })
     })
 }
 
@@ -262,4 +289,40 @@ pub(crate) fn age_ms(dir: &Dir, stat: &Stat) -> u64 {
 /// Whether a write at this moment could leave the modification time as it is.
 pub(crate) fn may_hide_writes(dir: &Dir, stat: &Stat) -> bool {
     age_ms(dir, stat) <= if stat.mtime.nanos == 0 { COARSE_TICK_MS } else { TICK_MS }
+}
+
+#[cfg(test)]
+mod tests {
+    use pickbox_types::sqlite::example_database;
+    use pickbox_types::sqlite::wal::example_wal;
+
+    use super::*;
+    use crate::folder::simulated::FileSystem;
+
+    /// Each run of failing calls is tried, wherever it begins.
+    #[test]
+    fn no_failed_call_hides_the_log_of_a_database() {
+        let fs = FileSystem::new();
+        fs.make_dir("folder").unwrap();
+        fs.write("folder/db", &example_database(&[1, 2])).unwrap();
+        fs.write("folder/db-wal", &example_wal(1, &[(2, 7, 2)])).unwrap();
+        let folder = fs.folder("folder").unwrap();
+        let (dir, [db, wal]) = (folder.root(), ["db", "db-wal"].map(|it| Name::new(it).unwrap()));
+        let (path, stat) = (RelPath::root().join(&db), dir.stat(&db).unwrap());
+        let questions: [&dyn Fn() -> bool; 4] = [
+            &|| DatabaseStamp::of(dir, &db).may_be(|stamp| stamp.wal.is_some()),
+            &|| has_side_content(dir, &db),
+            &|| is_database_with_wal(&folder, &path, &stat),
+            &|| dir.database_beside(&wal).may_exist(),
+        ];
+        for (at, question) in questions.iter().enumerate() {
+            for failing in (0..12).flat_map(|first| (1..6).map(move |count| first..first + count)) {
+                let (mut calls, fails) = (0.., failing.clone());
+                fs.set_hook(Some(Box::new(move |_| {
+                    if fails.contains(&calls.next().unwrap()) { Err(Errno::IO) } else { Ok(()) }
+                })));
+                assert!(question(), "question {at}, calls {failing:?}");
+            }
+        }
+    }
 }

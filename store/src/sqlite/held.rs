@@ -2,7 +2,7 @@
 
 use pickbox_types::sqlite::{RESERVED_LOCK, SideFile};
 
-use super::files::{OpenDatabase, filled_wal};
+use super::files::{OpenDatabase, filled_wal, leased, look_beside};
 use crate::folder::{Dir, File, FolderError};
 use crate::lease::Lease;
 use crate::name::Name;
@@ -18,22 +18,31 @@ pub struct HeldDatabase {
 }
 
 impl HeldDatabase {
-    /// `None` if a program has opened it for writing meanwhile.
+    /// `None` if a program has opened it for writing meanwhile, or its log cannot be looked at.
     pub(super) fn new(dir: &Dir, database: OpenDatabase) -> Option<Self> {
-        let leased = dir.open_read(&database.name).ok().filter(File::hold_lease);
+        let leased = leased(dir, &database.name);
         let is_alone = leased.is_some() || database.file.lease() != Lease::Busy;
-        let has_filled_wal = filled_wal(dir, &database.name).is_some();
+        let has_filled_wal = filled_wal(dir, &database.name).known().ok()?.is_some();
         // This lock keeps writers out where there is no lease.
         (is_alone && !database.has_journal(dir) && database.file.try_read_lock(RESERVED_LOCK))
             .then_some(Self { database, leased, has_filled_wal })
     }
 
     /// Its side files that exist, each with its kind.
-    pub fn side_files<'a>(&'a self, dir: &'a Dir) -> impl Iterator<Item = (SideFile, Name)> + 'a {
-        let named = SideFile::NAMED
-            .into_iter()
-            .filter_map(|kind| Some((kind, kind.name_beside(&self.database.name)?)));
-        named.filter(|(_, name)| dir.stat(name).is_ok() && dir.database_beside(name).is_some())
+    ///
+    /// # Errors
+    /// When that is unknown. One that stayed behind would damage the next database with that name.
+    pub fn side_files(&self, dir: &Dir) -> Result<Vec<(SideFile, Name)>, FolderError> {
+        let mut found = Vec::new();
+        for kind in SideFile::NAMED {
+            if let Some(name) = kind.name_beside(&self.database.name)
+                && look_beside(dir, &self.database.name, kind).known()?.is_some()
+                && dir.database_beside(&name).known()?.is_some()
+            {
+                found.push((kind, name));
+            }
+        }
+        Ok(found)
     }
 
     /// Exchanges it with the file `staged`, once its side files are gone. Returns false if that was taken back, because a
@@ -46,7 +55,7 @@ impl HeldDatabase {
         dir: &Dir,
         (staging, staged): (&Dir, &Name),
     ) -> Result<bool, FolderError> {
-        let next = staging.open_read(staged).ok().filter(File::hold_lease);
+        let next = leased(staging, staged);
         staging.exchange(staged, dir, &self.database.name)?;
         let is_opened = |file: &File| file.lease() == Lease::Busy;
         // RACE: if programs open both files within these microseconds, the old one keeps a connection without its name.
@@ -64,7 +73,7 @@ impl HeldDatabase {
                 continue;
             };
             // An empty file that a reader left there has no header by which it is known as an orphan.
-            if from.stat(&old).is_ok() && dir.stat(&new).is_ok_and(|stat| stat.size == 0) {
+            if from.look(&old).may_exist() && dir.look(&new).is_surely(|stat| stat.size == 0) {
                 let _ = dir.unlink(&new);
             }
             match from.rename_no_replace(&old, dir, &new) {

@@ -57,8 +57,10 @@ pub(super) fn save_pages(
 /// another file in the container of its program.
 pub(super) fn stands_alone(journal: &File) -> bool {
     let mut end = [0; MAGIC_BYTES];
-    let offset = journal.stat().map_or(0, |stat| stat.size).saturating_sub(8);
-    journal.read_exact_at(&mut end, offset).is_ok() && !names_super_journal(&end)
+    journal
+        .stat()
+        .is_ok_and(|stat| journal.read_exact_at(&mut end, stat.size.saturating_sub(8)).is_ok())
+        && !names_super_journal(&end)
 }
 
 /// Gives a database the size and the pages that a journal has for it. It is not synced.

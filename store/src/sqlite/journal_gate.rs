@@ -6,7 +6,7 @@
 
 use pickbox_types::sqlite::SideFile;
 
-use super::files::create_journal;
+use super::files::{create_journal, leased};
 use crate::folder::{Dir, File, Properties};
 use crate::name::Name;
 
@@ -27,7 +27,7 @@ impl JournalGate {
         let (journal, staging) = (SideFile::Journal.name_beside(database)?, staging.reopen().ok()?);
         // A lease needs the file closed for writing.
         let is_made = create_journal(&staging, &spare, dir, database).is_some();
-        let file = staging.open_read(&spare).ok().filter(|file| is_made && file.hold_lease());
+        let file = is_made.then(|| leased(&staging, &spare)).flatten();
         if file.is_none() {
             let _ = staging.unlink(&spare);
         }
@@ -47,7 +47,7 @@ impl JournalGate {
         self.leased = match self.spare.take_if(put) {
             Some((_, file)) => Some(file),
             // The journal modes TRUNCATE and PERSIST keep the file.
-            None => dir.open_read(&self.journal).ok().filter(File::hold_lease),
+            None => leased(dir, &self.journal),
         };
         self.leased.is_some()
     }
@@ -66,10 +66,10 @@ impl Drop for JournalGate {
 pub(crate) fn remove_unused_journal(dir: &Dir, database: &Name) {
     let Some(journal) = SideFile::Journal.name_beside(database) else { return };
     let is_unused =
-        || dir.stat(&journal).is_ok_and(|it| (it.size, it.mtime) == (0, Properties::OURS.mtime));
+        || dir.look(&journal).is_surely(|it| (it.size, it.mtime) == (0, Properties::OURS.mtime));
     // A commit fails if its journal is gone. The lease keeps programs out meanwhile.
     if is_unused()
-        && let Some(_leased) = dir.open_read(database).ok().filter(File::hold_lease)
+        && let Some(_leased) = leased(dir, database)
         && is_unused()
     {
         let _ = dir.unlink(&journal);

@@ -28,7 +28,7 @@ pub(crate) struct Stillness {
 impl Stillness {
     /// `None` if that is not possible now. It may make a file named `spare` in staging.
     pub(crate) fn begin(dir: &Dir, name: &Name, staging: &Dir, spare: Name) -> Option<Self> {
-        let database = OpenDatabase::open(dir, name)?;
+        let database = OpenDatabase::open(dir, name).present()?;
         let gate = if database.header.uses_wal {
             None
         } else {

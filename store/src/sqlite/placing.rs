@@ -16,7 +16,7 @@ use super::files::{DatabaseStamp, OpenDatabase, create_journal, is_empty};
 use super::held::HeldDatabase;
 use super::writing::LockedDatabase;
 use crate::content_id::ContentId;
-use crate::folder::{Dir, File, Stat};
+use crate::folder::{Dir, File, Found, Stat};
 use crate::lease::Lease;
 use crate::name::Name;
 
@@ -166,11 +166,15 @@ impl DatabasePlacer {
     /// Why it has to be tried again.
     pub fn attempt(&mut self, attempt: &Attempt<'_>) -> Result<Option<Cleared>, DatabaseWait> {
         let (dir, name) = attempt.at;
-        let next = attempt.version.and_then(|it| Some((it, it.staging.open_read(it.name).ok()?)));
-        let header = next.as_ref().and_then(|(_, file)| file.database_header());
-        let next = next.filter(|_| header.is_some());
-        let empty = || OpenDatabase::open_empty(dir, name, header?);
-        let Some(database) = OpenDatabase::open(dir, name).or_else(empty) else { return Ok(None) };
+        // Without the next version, the database is only replaced when no program has it open.
+        let next =
+            attempt.version.and_then(|it| Some((it, it.staging.database(it.name).present()?)));
+        let (next, header) = next.map(|(it, (file, header))| ((it, file), header)).unzip();
+        let found = match (OpenDatabase::open(dir, name), header) {
+            (Found::Absent, Some(header)) => OpenDatabase::open_empty(dir, name, header),
+            (found, _) => found,
+        };
+        let Some(database) = found.known().map_err(NotWritten::from)? else { return Ok(None) };
         if attempt.may_linger {
             // The state says whether it came.
             let _ = await_moment(LINGER, || Ok(database.file.lease() != Lease::Busy));
@@ -321,7 +325,7 @@ fn discard_side_files(
 
 /// Rolls back the journal that a dead program has left, if the table allows that. Returns whether it did.
 pub(crate) fn recover(dir: &Dir, database: &OpenDatabase) -> bool {
-    let stamp = DatabaseStamp::of(dir, &database.name);
+    let stamp = DatabaseStamp::of(dir, &database.name).present();
     let stamp = stamp.filter(|_| database.state(dir).taking() == TakingStep::RollBack);
     stamp.is_some_and(|stamp| {
         let exclusive = Exclusive::acquire((dir, database), &stamp, Duration::ZERO);

@@ -168,10 +168,9 @@ impl Watcher {
     }
 }
 
-/// Whether a file is an SQLite database or a side file of one.
+/// Whether a file is certainly an SQLite database or a side file of one.
 fn is_sqlite(dir: &Dir, name: &Name) -> bool {
-    dir.database_beside(name).is_some()
-        || dir.open_read(name).is_ok_and(|file| file.database_header().is_some())
+    dir.database_beside(name).surely_exists() || dir.database(name).surely_exists()
 }
 
 fn age_ms(since: Instant, now: Instant) -> u64 {

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use pickbox_fs::lease::Lease;
-use pickbox_fs::{Dir, Kind, Listing, Stat};
+use pickbox_fs::{Dir, Found, Kind, Listing, Stat};
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::observation::{Hint, Place};
 use pickbox_types::time::Time;
@@ -84,7 +84,7 @@ impl Watcher {
     fn search_entry(&mut self, search: &mut Search, now: Instant) -> Option<()> {
         let Some((dir, mut listing)) = search.current.take() else {
             let dir = self.folder(Place::Folder)?.dir(&search.waiting.pop()?).ok()?;
-            search.current = dir.list().ok().map(|listing| (dir, listing));
+            search.current = Found::from(dir.list()).present().map(|listing| (dir, listing));
             return None;
         };
         let key = Key {
@@ -115,7 +115,7 @@ impl Watcher {
 
     fn written_and_open(&self, dir: &Dir, name: &Name) -> Option<Stat> {
         let began = Duration::from_millis(self.services.at(dir.path())?.began_ms);
-        let stat = dir.stat(name).ok()?;
+        let stat = dir.look(name).present()?;
         let is_found = stat.kind == Kind::File
             && stat.size > 0
             && since_1970(stat.mtime) + CLOCK_TICK >= began

@@ -25,7 +25,7 @@ fn name(text: &str) -> Name {
 }
 
 pub(super) fn is_in(dir: &Dir) -> bool {
-    dir.stat(&name(CHUNK_INDEX)).is_ok()
+    dir.look(&name(CHUNK_INDEX)).surely_exists()
 }
 
 /// Opens the database, or creates it.

@@ -3,7 +3,7 @@
 use super::{HistoryStore, names};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::staging::hash_file;
-use crate::folder::{Dir, FolderError, Stat};
+use crate::folder::{Dir, FolderError, Found, Stat};
 use crate::name::Name;
 use crate::time::Time;
 
@@ -93,8 +93,11 @@ impl HistoryStore {
         {
             return Ok(());
         }
-        if let Ok(file) = from.open_read(name) {
-            file.sync_data().map_err(|error| self.failure(&error))?;
+        match from.file(name) {
+            Found::Present(file) => file.sync_data().map_err(|error| self.failure(&error))?,
+            Found::Absent => {}
+            // A durable object must not give way to bytes that a power cut can take.
+            Found::Unknown(_) => from.sync_file_system()?,
         }
         let absent = || FolderError::Absent(self.dir.path().clone());
         let (group, object) = names(content).ok_or_else(absent)?;

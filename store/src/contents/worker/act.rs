@@ -215,7 +215,7 @@ impl ContentWorker {
     fn retire(&self, content: ContentId) {
         let (staging, history) = (&self.parts.staging, &self.parts.history);
         let is_kept = staged_name(content).is_some_and(|name| {
-            staging.stat(&name).is_ok_and(|stat| history.has_room_for_spare(stat.size))
+            staging.look(&name).is_surely(|stat| history.has_room_for_spare(stat.size))
                 && history.keep(staging, &name, content).is_ok()
         });
         if !is_kept {

@@ -29,7 +29,7 @@ impl ContentWorker {
     ) -> Option<Done> {
         let source = path.split().and_then(|(parent, name)| {
             let dir = self.parts.folder.dir(&parent).ok()?;
-            let database = OpenDatabase::open(&dir, &name)?;
+            let database = OpenDatabase::open(&dir, &name).present()?;
             Some((dir, database))
         });
         let Some((dir, database)) = source else { return Some(Done::OfferChanged(ticket)) };

@@ -39,9 +39,9 @@ impl ContentWorker {
             },
             FsckStep::Staging => {
                 // The engine lists it too, and reports an error.
-                let entries = self.parts.staging.list().into_iter().flatten().flatten();
-                for entry in entries.filter(|entry| self.is_orphan(&entry.name)) {
-                    report.add_orphan("staging", &entry.name);
+                let names = self.parts.staging.names().present().into_iter().flatten();
+                for name in names.filter(|name| self.is_orphan(name)) {
+                    report.add_orphan("staging", &name);
                 }
             }
         }
@@ -59,7 +59,7 @@ impl ContentWorker {
         if let Some(content) = parse_staged(name) {
             // The engine puts small contents there itself.
             let is_large =
-                self.parts.staging.stat(name).is_ok_and(|stat| stat.size > INLINE_BYTES_MAX);
+                self.parts.staging.look(name).is_surely(|stat| stat.size > INLINE_BYTES_MAX);
             return is_large && !self.machine.is_staged(content);
         }
         let pulled = self.assemblies.values().map(|assembly| &assembly.partial);

@@ -76,7 +76,7 @@ impl ContentWorker {
 
     pub(super) fn supersede_staged(&mut self, content: ContentId) {
         let (staging, expires) = (&self.parts.staging, self.now() + SUCCESSOR_WAIT);
-        if let Some(name) = staged_name(content).filter(|name| staging.stat(name).is_ok()) {
+        if let Some(name) = staged_name(content).filter(|name| staging.look(name).surely_exists()) {
             self.remnants.keep(staging, &name, None, expires);
         }
     }

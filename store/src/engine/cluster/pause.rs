@@ -25,7 +25,7 @@ use crate::xattr::Xattrs;
 /// A row of the index could be lost, since it is durable only from the next checkpoint on.
 const PREFIX: &str = "pause.";
 /// Upper bound for the size of such a file.
-const ORDER_BYTES_MAX: usize = 64 * 1024;
+const ORDER_BYTES_MAX: u64 = 64 * 1024;
 /// Interval at which the order is repeated to members that have not answered.
 const TELL_MS: u64 = 3_000;
 
@@ -34,7 +34,7 @@ impl Engine {
     pub(in crate::engine) fn load_pause(&mut self) -> Result<(), Fatal> {
         let root = self.disk.state.dir()?;
         for name in files_called(&root, PREFIX)? {
-            let bytes = root.open_read(&name)?.read_up_to(ORDER_BYTES_MAX).unwrap_or_default();
+            let bytes = root.read_small(&name, ORDER_BYTES_MAX)?.1.unwrap_or_default();
             // An incomplete file is from an order that was never confirmed.
             let Ok((order, is_for_all)) = postcard::from_bytes::<(Order, bool)>(&bytes) else {
                 continue;

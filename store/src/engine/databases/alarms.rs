@@ -112,7 +112,7 @@ impl Engine {
             if let Some(id) = self.row_of(file)?.filter(|id| in_use.contains(id))
                 && let Some((path, copy)) = self.path_of_row(id)?.zip(self.index.path_of(file)?)
                 && let Some(row) = self.row(id)?.filter(|_| path != copy)
-                && let Some((dir, database)) = self.open_database(&row)
+                && let Some((dir, database)) = self.open_database(&row).present()
                 && !matches!(database.state(&dir).programs, Programs::Absent | Programs::ReadOnly)
             {
                 losers.push(Loser { id, path, copy, user: user_of(&dir, &database.name) });

@@ -10,7 +10,7 @@ use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
 use crate::engine::pending::reason::Quarantined;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, Stat};
+use crate::folder::{Dir, Found, Stat};
 use crate::lease::Lease;
 use crate::name::Name;
 use crate::placed::{LocalId, Placed};
@@ -47,10 +47,16 @@ impl Engine {
                 return Ok(true);
             }
         };
-        let database = OpenDatabase::open(quarantine, &row.name);
-        if database.is_some_and(|it| {
-            it.file.lease() == Lease::Busy || wal.is_some() && it.has_connections()
-        }) {
+        let database = match quarantine.database(&row.name) {
+            Found::Unknown(_) if wal.is_none() => Found::Absent,
+            found => {
+                found.map(|(file, header)| OpenDatabase { name: row.name.clone(), file, header })
+            }
+        };
+        // The file and its log stay together while a connection may write to them.
+        if database
+            .may_be(|it| it.file.lease() == Lease::Busy || wal.is_some() && it.has_connections())
+        {
             let is_unchanged = wal.is_none_or(|wal| wal.size == 0)
                 && row.seen.as_ref().is_some_and(|seen| seen.stat.same_content_hint(stat));
             self.pending.keep_quarantined(

@@ -12,7 +12,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason};
 use crate::engine::outbound::transfers::content_of;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError};
+use crate::folder::{Dir, FolderError, Found};
 use crate::history_rows::{HistoryFilter, Reason};
 use crate::lease::Lease;
 use crate::name::Name;
@@ -104,14 +104,16 @@ impl Engine {
         staged: Option<(&Name, ContentId)>,
     ) -> Placing<Option<Cleared>> {
         let dir = match self.open_database(row) {
-            Some((dir, _)) => dir,
-            None if !self.may_become_database(row) => return Ok(None),
-            None if staged.is_some() => self.dir_step(row.parent)?,
-            None => return self.await_empty_file(local, row).map(|()| None),
+            Found::Present((dir, _)) => dir,
+            Found::Unknown(error) => return Err(WaitReason::Blocked(error).into()),
+            Found::Absent if !self.may_become_database(row) => return Ok(None),
+            Found::Absent if staged.is_some() => self.dir_step(row.parent)?,
+            Found::Absent => return self.await_empty_file(local, row).map(|()| None),
         };
         self.remove_foreign_side_files(row.parent, &row.name)?;
         let read = row.seen.as_ref().filter(|seen| seen.body.is_some());
-        let stamp = DatabaseStamp::of(&dir, &row.name).zip(read);
+        let stamp =
+            DatabaseStamp::of(&dir, &row.name).known().map_err(WaitReason::Blocked)?.zip(read);
         let Some((stamp, seen)) =
             stamp.filter(|(now, seen)| now.database.same_content_hint(&seen.stat))
         else {
@@ -189,7 +191,10 @@ impl Engine {
     /// Waits if a program has the file of a row open for writing.
     fn await_close(&mut self, local: LocalId, row: &Placed) -> Placing<()> {
         let (dir, change) = (self.dir_step(row.parent)?, self.take_waiting(local));
-        if !dir.open_read(&row.name).is_ok_and(|file| file.lease() == Lease::Busy) {
+        let file = dir.file(&row.name);
+        // Its permissions will not change by themselves.
+        let is_closed_to_us = matches!(file, Found::Unknown(FolderError::Blocked { .. }));
+        if is_closed_to_us || !file.may_be(|file| file.lease() == Lease::Busy) {
             return Ok(());
         }
         let why = DatabaseWait::Hindered(Hindrance::Connection);
@@ -261,7 +266,7 @@ impl Engine {
         if self.may_become_database(&row) {
             return self.await_empty_file(id, &row);
         }
-        if self.open_database(&row).is_none() {
+        if !self.open_database(&row).may_exist() {
             return Ok(());
         }
         let heir = self.path_of_row(id)?.map_or(Ok(None), |path| self.index.resolve(&path))?;
@@ -332,8 +337,10 @@ impl Engine {
     ) -> Placing<Option<DetachedDatabase>> {
         let Some(held) = held else { return Ok(None) };
         let dir = self.dir_step(row.parent)?;
-        let kept = kept_wal_name(held.database.file.stat().map_or(0, |stat| stat.ino));
-        let side_files: Vec<_> = held.side_files(&dir).collect();
+        let failed = |errno| FolderError::from_errno(dir.path().join(&row.name), errno);
+        let stat = held.database.file.stat().map_err(failed).map_err(WaitReason::Blocked)?;
+        let kept = kept_wal_name(stat.ino);
+        let side_files = held.side_files(&dir).map_err(WaitReason::Blocked)?;
         let mut detached = DetachedDatabase { dir, held, kept_wal: None };
         for (kind, name) in side_files {
             let taken = if kind == SideFile::Wal {
@@ -415,7 +422,7 @@ impl Engine {
         };
         let mut base = Base { version, ..base.clone() };
         (base.view.body, base.view.attributes.mtime) = (body.clone(), seen.stat.mtime);
-        if self.open_database(row).is_some() {
+        if self.open_database(row).surely_exists() {
             row.base = Some(base);
             self.set_row(id, Some(row))?;
         }

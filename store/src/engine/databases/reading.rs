@@ -15,8 +15,9 @@ use crate::engine::clients::pending_transactions::Part;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::ports::{Outgoing, WatchRequest};
+use crate::engine::sightings::LOOK_MS;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, Stat};
+use crate::folder::{Dir, Found, Stat};
 use crate::name::{Name, RelPath};
 use crate::observation::{Hint, Seen};
 use crate::placed::{LocalId, Placed};
@@ -32,7 +33,7 @@ const QUIET_MS: u64 = 2_000;
 /// Whether the file is the whole database, and any write to it will show in its modification time.
 fn is_at_rest(dir: &Dir, database: &OpenDatabase, seen: &Stat) -> bool {
     age_ms(dir, seen) > QUIET_MS
-        && filled_wal(dir, &database.name).is_none()
+        && !filled_wal(dir, &database.name).may_exist()
         && !database.is_half_written(dir)
         && database.file.stat().is_ok_and(|now| now.same_content_hint(seen))
 }
@@ -65,25 +66,25 @@ impl Engine {
     pub(in crate::engine) fn open_database(
         &mut self,
         row: &Placed,
-    ) -> Option<(Arc<Dir>, OpenDatabase)> {
-        let is_in_folder = row.parent != LocalId::QUARANTINE;
-        let seen = row.seen.as_ref().filter(|seen| may_be_database(&seen.stat));
-        seen.filter(|_| is_in_folder && self.knows_databases())?;
-        let dir = self.dir(row.parent).ok()?;
-        let database = OpenDatabase::open(&dir, &row.name)?;
-        Some((dir, database))
+    ) -> Found<(Arc<Dir>, OpenDatabase)> {
+        let has_size = row.seen.as_ref().is_some_and(|seen| may_be_database(&seen.stat));
+        if !has_size || row.parent == LocalId::QUARANTINE || !self.knows_databases() {
+            return Found::Absent;
+        }
+        Found::from(self.dir(row.parent))
+            .and_then(|dir| OpenDatabase::open(&dir, &row.name).map(|database| (dir, database)))
     }
 
-    /// Whether there is a row, and its file is a database.
+    /// Whether there is a row, and its file may be a database.
     pub(in crate::engine) fn is_database(&mut self, id: Option<LocalId>) -> Result<bool, Fatal> {
         let row = id.map_or(Ok(None), |id| self.row(id))?;
-        Ok(row.is_some_and(|row| self.open_database(&row).is_some()))
+        Ok(row.is_some_and(|row| self.open_database(&row).may_exist()))
     }
 
-    /// Whether a row is a database that must not be read as a plain file now.
+    /// Whether a row may be a database that must not be read as a plain file now.
     pub(in crate::engine) fn needs_database_copy(&mut self, row: &Placed) -> bool {
-        let opened = self.open_database(row).zip(row.seen.as_ref());
-        opened.is_some_and(|((dir, database), seen)| !is_at_rest(&dir, &database, &seen.stat))
+        let Some(seen) = &row.seen else { return false };
+        self.open_database(row).may_be(|(dir, database)| !is_at_rest(dir, database, &seen.stat))
     }
 
     /// Prepares a sighting that may be of a database: the bytes that the watcher read of one in use do not count.
@@ -110,8 +111,8 @@ impl Engine {
         }
         let Seen::Small { stat, ref data, .. } = seen else { return Ok(seen) };
         let is_plain = DatabaseHeader::parse(data).is_none()
-            || self.dir(parent).is_ok_and(|dir| {
-                OpenDatabase::open(&dir, name).is_some_and(|it| is_at_rest(&dir, &it, &stat))
+            || Found::from(self.dir(parent)).is_surely(|dir| {
+                OpenDatabase::open(dir, name).is_surely(|it| is_at_rest(dir, it, &stat))
             });
         if !is_plain {
             return Ok(Seen::Large(stat));
@@ -124,12 +125,15 @@ impl Engine {
 
     /// Whether a database may have commits that the content of its row lacks, though the row has its current metadata.
     pub(super) fn is_database_outdated(&mut self, id: LocalId, row: &Placed, hint: Hint) -> bool {
-        let now = self.dir(row.parent).ok().and_then(|dir| DatabaseStamp::of(&dir, &row.name));
+        let now =
+            Found::from(self.dir(row.parent)).and_then(|dir| DatabaseStamp::of(&dir, &row.name));
         let then = self.databases.all.get(&id).and_then(|copies| copies.stamp);
         match (then, now) {
-            (_, None) => false,
-            (None, Some(now)) => now.wal.is_some(),
-            (Some(then), Some(now)) => {
+            (_, Found::Absent) => false,
+            // No further event may come, so the row stays pending until a look succeeds.
+            (_, Found::Unknown(_)) => true,
+            (None, Found::Present(now)) => now.wal.is_some(),
+            (Some(then), Found::Present(now)) => {
                 !then.is_like(&now) || then.is_racy && hint.has(Hint::WROTE.with(Hint::LINKED))
             }
         }
@@ -200,13 +204,20 @@ impl Engine {
         self.cancel_offer(id);
         self.contents.changing.forget(id);
         if self.may(Activity::Place)
-            && let Some((dir, database)) = self.open_database(row)
+            && let Found::Present((dir, database)) = self.open_database(row)
             && recover(&dir, &database)
         {
             log::warn!("event=journal_rolled_back path=\"{}\"", dir.path().join(&row.name));
             return Ok(false);
         }
-        let (now_ms, dir) = (self.clock.now_ms, self.dir(row.parent));
+        let now_ms = self.clock.now_ms;
+        let stamp =
+            Found::from(self.dir(row.parent)).and_then(|dir| DatabaseStamp::of(&dir, &row.name));
+        let Ok(stamp) = stamp.known() else {
+            // Nothing could tell later whether a copy is still current.
+            self.await_look(id, row, now_ms + LOOK_MS)?;
+            return Ok(true);
+        };
         // A node that is alone has to keep a whole copy.
         let is_alone = self.is_majority(&[self.me].into());
         let copies = self.databases.all.entry(id).or_default();
@@ -216,7 +227,7 @@ impl Engine {
         match copies.pace.plan(now_ms) {
             CopyPlan::Rest { until_ms } => self.rest_until(id, row, until_ms)?,
             CopyPlan::Copy(effort) => {
-                copies.stamp = dir.ok().and_then(|dir| DatabaseStamp::of(&dir, &row.name));
+                copies.stamp = stamp;
                 let size = copies.stamp.map_or(0, |stamp| stamp.database.size);
                 let is_in_place = !is_alone && copies.pace.try_in_place(size);
                 let effort = if is_in_place { CopyEffort::LogOnly } else { effort };
@@ -294,7 +305,7 @@ impl Engine {
     /// Whether a row is a database that programs of this host write. SQLite itself recovers it after a power cut, and
     /// it may have commits that the log lacks.
     pub(in crate::engine) fn is_own_database(&mut self, row: &Placed) -> bool {
-        self.is_based_on_own(row) && self.open_database(row).is_some()
+        self.is_based_on_own(row) && self.open_database(row).may_exist()
     }
 
     /// The empty file that the log has at the name of a new database. A reader on another host makes one if it comes
@@ -311,7 +322,7 @@ impl Engine {
         let empty =
             self.agreed(id)?.filter(|it| matches!(it.view.body, Body::File { size: 0, .. }));
         let Some(agreed) = empty else { return Ok(None) };
-        let is_free = self.row_of(id)?.is_none() && self.open_database(row).is_some();
+        let is_free = self.row_of(id)?.is_none() && self.open_database(row).surely_exists();
         Ok(is_free.then_some(Base { id, view: agreed.view, version: agreed.version }))
     }
 }

@@ -21,20 +21,22 @@ impl Engine {
         &mut self,
         parent: LocalId,
         name: &Name,
-    ) -> Option<Name> {
-        SideFile::parse_name(name)?;
+    ) -> Found<Name> {
+        if SideFile::parse_name(name).is_none() {
+            return Found::Absent;
+        }
         if !self.knows_databases() {
             self.databases.were_plain_files = true;
-            return None;
+            return Found::Absent;
         }
-        self.dir(parent).ok()?.database_beside(name)
+        Found::from(self.dir(parent)).and_then(|dir| dir.database_beside(name))
     }
 
     /// The side files that exist beside a name, if that is a database.
     pub(in crate::engine) fn side_files_of(&self, dir: &Dir, database: &Name) -> Vec<Name> {
         let named = SideFile::NAMED.into_iter().filter_map(|kind| kind.name_beside(database));
         let exists =
-            |name: &Name| dir.look(name).may_exist() && dir.database_beside(name).is_some();
+            |name: &Name| dir.look(name).may_exist() && dir.database_beside(name).may_exist();
         named.filter(|name| self.knows_databases() && exists(name)).collect()
     }
 
@@ -59,7 +61,8 @@ impl Engine {
         path.split().is_some_and(|(parent, name)| {
             SideFile::parse_name(&name).is_some()
                 && self.knows_databases()
-                && self.disk.folder.dir(&parent).is_ok_and(|it| it.database_beside(&name).is_some())
+                && Found::from(self.disk.folder.dir(&parent))
+                    .is_surely(|it| it.database_beside(&name).surely_exists())
         })
     }
 
@@ -70,7 +73,14 @@ impl Engine {
         name: &Name,
         hint: Hint,
     ) -> Result<bool, Fatal> {
-        let Some(database) = self.database_beside(parent, name) else { return Ok(false) };
+        let database = match self.database_beside(parent, name) {
+            Found::Present(database) => database,
+            Found::Absent => return Ok(false),
+            // It is not sent, and no flush succeeds, until another look tells.
+            Found::Unknown(error) => {
+                return self.retry_attributes_later(parent, name, error.errno()).map(|()| true);
+            }
+        };
         self.remove_foreign_side_files(parent, &database)?;
         if let Some((id, row)) = self.row_at(parent, name)?
             && row.seen.is_some()
@@ -89,7 +99,8 @@ impl Engine {
         hint: Hint,
     ) -> Result<(), Fatal> {
         if let Some(parent) = parent
-            && let Some(database) = self.database_beside(parent, name)
+            && self.database_beside(parent, name).may_exist()
+            && let Some((_, database)) = SideFile::parse_name(name)
             && let Some((id, row)) = self.row_at(parent, &database)?
             && !self.is_ignored_row(id, &row)?
         {
@@ -159,7 +170,8 @@ impl Engine {
             }
             (None, _) => return Ok(false),
         };
-        let Some(database) = self.database_beside(parent, &name) else { return Ok(false) };
+        let database = self.database_beside(parent, &name).known().map_err(WaitReason::Blocked)?;
+        let Some(database) = database else { return Ok(false) };
         if let Some(local) = local {
             if self.pending.is_in_flight(local) {
                 return Err(WaitReason::Row(local).into());
@@ -198,7 +210,7 @@ impl Engine {
 
 fn remove_orphan(dir: &Dir, name: &Name) {
     if dir.look(name).may_exist()
-        && let Some(database) = dir.database_beside(name)
+        && let Found::Present(database) = dir.database_beside(name)
         && dir.look(&database) == Found::Absent
         && dir.unlink(name).is_ok()
     {

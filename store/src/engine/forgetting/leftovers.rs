@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use pickbox_raft::core::ids::Index as LogIndex;
 
+use rustix::io::Errno;
+
 use crate::content_id::ContentId;
 use crate::contents::ContentCommand;
 use crate::contents::staging::hash_file;
@@ -19,6 +21,15 @@ use crate::record::Body;
 
 /// Files that are checked for whether the folder still has a forgotten version of them. With more, the node waits.
 const UNPLACED_MAX: usize = 1_024;
+
+/// The content of a file. One that cannot be read may be a forgotten one, so that is an error.
+fn content_of(dir: &Dir, name: &Name) -> Result<ContentId, FolderError> {
+    let hashed = hash_file(&dir.open_read(name)?).map_err(|error| {
+        let errno = Errno::from_io_error(&error).unwrap_or(Errno::IO);
+        FolderError::from_errno(dir.path().join(name), errno)
+    });
+    Ok(hashed?.0)
+}
 
 impl Engine {
     /// Why a forgotten content is, or may be, on its way into the history. Clears staging meanwhile.
@@ -123,8 +134,7 @@ impl Engine {
                     directories.insert(path.join(&name));
                 } else if stat.kind == Kind::File
                     && sizes.contains(&stat.size)
-                    && let Ok((content, _)) = hash_file(&dir.open_read(&name)?)
-                    && self.index.is_forgotten(content)?
+                    && self.index.is_forgotten(content_of(&dir, &name)?)?
                 {
                     dir.unlink(&name)?;
                 }

@@ -37,8 +37,8 @@ impl Engine {
         record: &Record,
     ) -> Placing<bool> {
         let content = content_of(Some(record)).filter(|_| self.may_bring_database(id, record));
-        let found =
-            content.and_then(|content| Some((content, DatabaseStamp::of(dir, &record.name)?)));
+        let found = content
+            .and_then(|content| Some((content, DatabaseStamp::of(dir, &record.name).present()?)));
         let Some((content, stamp)) = found.filter(|(_, stamp)| is_empty(&stamp.database)) else {
             return Ok(false);
         };

@@ -79,8 +79,11 @@ impl Engine {
     /// The same if it has this content and no writer. It is opened once for all of that.
     fn keep_if_closed(&mut self, name: &Name, content: ContentId, size: u64) -> bool {
         let staging = &self.disk.staging;
-        let Ok(file) = staging.open_read(name) else {
-            return size > INLINE_BYTES_MAX && self.keep_in_history(name, content);
+        let file = match staging.open_read(name) {
+            Ok(file) => file,
+            // It may have a writer, and the sweep tries again.
+            Err(FolderError::Other { .. } | FolderError::Unstable(_)) => return false,
+            Err(_) => return size > INLINE_BYTES_MAX && self.keep_in_history(name, content),
         };
         if !is_closed_with((staging, name), &file, content, size) {
             return false;

@@ -147,7 +147,7 @@ impl Engine {
             // Commits in a write-ahead log leave the time of their database alone.
             if is_as_base
                 || !span.covers(&seen.stat, self.placement(row, self.agreed(base.id)?.as_ref())?)
-                || self.open_database(row).is_some()
+                || self.open_database(row).may_exist()
             {
                 return Ok(None);
             }

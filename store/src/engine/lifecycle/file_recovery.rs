@@ -74,8 +74,9 @@ impl Engine {
             _ => None,
         };
         let is_outgoing = name.as_bytes().windows(5).any(|part| part == b".out.");
-        let target = (stat.kind == Kind::Symlink).then(|| self.disk.staging.read_link(name).ok());
-        if let Some(content) = content.or(target.flatten().map(|(_, to)| ContentId::of(&to)))
+        let target =
+            (stat.kind == Kind::Symlink).then(|| self.disk.staging.read_link(name)).transpose()?;
+        if let Some(content) = content.or(target.map(|(_, to)| ContentId::of(&to)))
             && !is_outgoing
             && content.to_string().get(..16) == Some(hash)
         {

@@ -81,7 +81,7 @@ impl Engine {
         if !is_current || row.base.as_ref().is_some_and(|base| base.version == agreed.version) {
             return Ok(());
         }
-        if self.open_database(row).is_some()
+        if self.open_database(row).may_exist()
             || self.own_directory(id)?.is_some() && self.is_edit_despite_cut(row, file)?
         {
             let mut view = row.base.take().map_or_else(|| agreed.view.clone(), |base| base.view);

@@ -2,6 +2,8 @@
 
 use std::io::ErrorKind;
 
+use rustix::io::Errno;
+
 use crate::folder::{Dir, File, FolderError};
 use crate::name::Name;
 use crate::time::Time;
@@ -45,10 +47,14 @@ impl JournalFile {
         for number in &numbers {
             let Some(name) = name_of(*number) else { continue };
             let file = state.open_read(&name)?;
-            let stat = file.stat().ok();
-            former_written = stat.map(|stat| stat.mtime).or(former_written);
-            let size = stat.map_or(0, |stat| stat.size.min(JOURNAL_BYTES_MAX));
-            contents.extend(file.read_up_to(usize::try_from(size).unwrap_or(0)).ok());
+            // Without its rows, the versions that the last run placed would be taken for edits.
+            let failed = |errno| FolderError::from_errno(state.path().join(&name), errno);
+            let stat = file.stat().map_err(failed)?;
+            former_written = Some(stat.mtime);
+            let bytes =
+                file.read_up_to(usize::try_from(stat.size.min(JOURNAL_BYTES_MAX)).unwrap_or(0));
+            contents
+                .push(bytes.map_err(|it| failed(Errno::from_io_error(&it).unwrap_or(Errno::IO)))?);
         }
         let number = numbers.last().map_or(1, |last| last + 1);
         Ok((Self { former_written, ..Self::create(state, number)? }, contents))

@@ -235,7 +235,7 @@ impl Engine {
         })
     }
 
-    fn retry_attributes_later(
+    pub(in crate::engine) fn retry_attributes_later(
         &mut self,
         parent: LocalId,
         name: &Name,

@@ -1,10 +1,12 @@
 //! When databases are copied, and write-ahead logs that were replicated as plain files before the upgrade.
 
-use std::fs;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
 
 use pickbox_raft::core::log::Content;
 use pickbox_types::sqlite::example_database;
 use pickbox_types::sqlite::wal::example_wal;
+use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
 
 use super::fleet::{Fleet, rel};
 use super::needed_files::report;
@@ -47,6 +49,39 @@ fn a_flush_ends_the_rest_after_a_version() {
         let answers = fleet.ask_only(0, Query::Flush { below: rel(""), timeout_ms: 60_000 });
         run_at_once(&mut fleet);
         assert!(matches!(answers.try_recv(), Ok(Answer::Flushed(_))), "version {version}");
+    }
+}
+
+/// No further event may come for a commit.
+#[test]
+fn a_commit_is_copied_although_the_look_at_its_log_fails() {
+    for reported in ["db", "db-wal"] {
+        let mut fleet = app("");
+        let flush = |fleet: &mut Fleet| {
+            let answers = fleet.ask_only(0, Query::Flush { below: rel(""), timeout_ms: 60_000 });
+            run_at_once(fleet);
+            matches!(answers.try_recv(), Ok(Answer::Flushed(_)))
+        };
+        fs::write(fleet.hosts[0].path("db"), example_database(&[1; 100])).unwrap();
+        fleet.hosts[0].write("db-wal", "log");
+        report(&mut fleet, "db");
+        assert!(flush(&mut fleet));
+        let before = readings(&fleet).len();
+        fleet.hosts[0].write("db-wal", "log with a commit");
+        let look = fleet.see(0, &rel(reported)).unwrap();
+        let (top, own) = (fleet.hosts[0].path(""), capabilities(None).unwrap());
+        let mode = top.metadata().unwrap().permissions();
+        fs::set_permissions(&top, Permissions::from_mode(0o600)).unwrap();
+        // Capabilities belong to the thread. Without them, permissions bind root too.
+        set_capabilities(None, CapabilitySets { effective: CapabilitySet::empty(), ..own })
+            .unwrap();
+        fleet.sight(0, look);
+        set_capabilities(None, own).unwrap();
+        fs::set_permissions(&top, mode).unwrap();
+        assert!(!flush(&mut fleet) || readings(&fleet).len() > before, "{reported}");
+        fleet.pass(0, 5_000);
+        assert!(flush(&mut fleet) || flush(&mut fleet), "{reported}");
+        assert!(readings(&fleet).len() > before, "{reported}");
     }
 }
 

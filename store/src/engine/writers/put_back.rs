@@ -11,6 +11,7 @@ use crate::engine::gates::Activity;
 use crate::engine::ports::Answer;
 use crate::engine::sightings::LOOK_MS;
 use crate::engine::state::Engine;
+use crate::folder::Found;
 use crate::name::{DEPTH_MAX, RelPath};
 use crate::placed::{LocalId, Placed};
 use crate::reconcile::{Base, Decision, Part};
@@ -93,10 +94,8 @@ impl Engine {
         }
         // Commits in a write-ahead log leave the time of their database alone, so they look like the damage of a power cut.
         if let Some(file) = self.suspect(row)?
-            && self
-                .dir(row.parent)
-                .ok()
-                .is_none_or(|dir| self.side_files_of(&dir, &row.name).is_empty())
+            && !Found::from(self.dir(row.parent))
+                .may_be(|dir| !self.side_files_of(dir, &row.name).is_empty())
         {
             return self.recover(id, row.clone(), file).map(|()| true);
         }
@@ -133,7 +132,8 @@ impl Engine {
         (id, row): (LocalId, &Placed),
         fence: &Fence,
     ) -> Result<bool, Fatal> {
-        let Some((dir, database)) = self.open_database(row) else { return Ok(false) };
+        let found = self.open_database(row);
+        let Found::Present((dir, database)) = found else { return Ok(found.may_exist()) };
         if matches!(database.state(&dir).programs, Programs::Absent | Programs::ReadOnly) {
             return Ok(recover(&dir, &database));
         }

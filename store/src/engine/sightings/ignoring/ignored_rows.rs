@@ -173,7 +173,7 @@ impl Engine {
                 continue;
             }
             // The journal of an ignored database stays with it.
-            if let Some(database) = self.database_beside(id, &name)
+            if let Found::Present(database) = self.database_beside(id, &name)
                 && self.ignored_here(&path.join(&database), false)?.is_some()
             {
                 continue;
