@@ -213,6 +213,11 @@ fn reason(reason: &Reason) -> String {
         Reason::Weighed => "It was deleted, and awaits the mass-deletion check.".to_owned(),
         Reason::Held(id) => held_deletion(id),
         Reason::HeldOverwrite(id) => held_overwrite(id),
+        Reason::Ignored { file, line: 0, .. } => {
+            format!(
+                "It is not replicated, because this host does not know whether {file} ignores it."
+            )
+        }
         Reason::Ignored { file, line, pattern } => {
             format!("It is ignored because of line {line} of {file} ({}).", inert(pattern))
         }

@@ -6,6 +6,7 @@ use super::Index;
 use super::change_rows::{self, end_of, place_prefix, row_key};
 use super::error::IndexError;
 use crate::name::{Name, RelPath};
+use crate::past::ChangeRow;
 use crate::record::{Body, FileId};
 
 /// Ended states that are read for one name in one directory, the newest first.
@@ -41,13 +42,33 @@ impl Index {
         if let Some(id) = self.lookup(directory, name)? {
             found.extend(self.record(id)?.map(|record| (id, record.body)));
         }
+        let ended = self.ended_in(directory, name)?.into_iter();
+        found.extend(ended.filter_map(|row| Some((row.file, row.before?.body))));
+        Ok(())
+    }
+
+    /// The changes that ended the former states among those of [`Self::ever_at`], the newest of each directory first.
+    ///
+    /// # Errors
+    /// When the database fails.
+    pub fn ended_at(&self, path: &RelPath) -> Result<Vec<ChangeRow>, IndexError> {
+        let Some((parent, name)) = path.split() else { return Ok(Vec::new()) };
+        let (above, mut rows) = (self.ever_at(&parent)?.into_iter(), Vec::new());
+        for (directory, _) in
+            above.filter(|(_, body)| *body == Body::Directory).take(DIRECTORIES_MAX)
+        {
+            rows.extend(self.ended_in(directory, &name)?);
+        }
+        Ok(rows)
+    }
+
+    fn ended_in(&self, directory: FileId, name: &Name) -> Result<Vec<ChangeRow>, IndexError> {
         let (agreed, start) = (self.agreed()?, place_prefix(directory, name));
         let end = end_of(&start);
         let keys = agreed.change_keys.range::<&[u8]>(start.as_slice()..end.as_slice())?;
-        for key in keys.rev().take(STATES_MAX) {
-            let row = change_rows::referenced(&agreed.changes, row_key(key?.0.value())?)?;
-            found.extend(row.before.map(|before| (row.file, before.body)));
-        }
-        Ok(())
+        let newest = keys.rev().take(STATES_MAX);
+        newest
+            .map(|key| change_rows::referenced(&agreed.changes, row_key(key?.0.value())?))
+            .collect()
     }
 }

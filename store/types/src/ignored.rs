@@ -8,6 +8,9 @@
 //! Pure: the rules come in as bytes. The caller decides which rule files count (those in the log)
 //! and where their directories are.
 
+pub mod encoding;
+
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -79,6 +82,26 @@ pub struct RuleRef {
 }
 
 impl RuleRef {
+    /// In place of a line number: nobody knows whether there was such a line.
+    const NO_LINE: u32 = u32::MAX;
+
+    /// Stands for a rule that this host has no record of.
+    #[must_use]
+    pub fn lost() -> Self {
+        Self::undecodable(RelPath::root())
+    }
+
+    /// Stands for the rules of a file that cannot be decoded.
+    fn undecodable(file: RelPath) -> Self {
+        Self { file, line: Self::NO_LINE, pattern: String::new() }
+    }
+
+    /// Whether it stands for a rule that may never have existed.
+    #[must_use]
+    pub fn is_presumed(&self) -> bool {
+        self.line == Self::NO_LINE
+    }
+
     /// Whether it is a line of a file, and does not just stand for rules that are still being fetched.
     #[must_use]
     pub fn is_known(&self) -> bool {
@@ -90,6 +113,10 @@ impl fmt::Display for RuleRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.line {
             0 => write!(f, "{}, which is still being fetched", self.file),
+            Self::NO_LINE if self.file.is_root() => {
+                f.write_str("a rule that this host has no record of")
+            }
+            Self::NO_LINE => write!(f, "{}, which could not be decoded", self.file),
             line => write!(f, "{}:{line} '{}'", self.file, inert(&self.pattern)),
         }
     }
@@ -107,7 +134,7 @@ pub struct BadLine {
 /// A line with a pattern.
 #[derive(Clone, Debug)]
 struct PatternLine {
-    /// Where the pattern begins in the file.
+    /// Where the pattern begins in the decoded text.
     start: u32,
     /// Whether it begins with `!`.
     is_negated: bool,
@@ -122,11 +149,22 @@ enum Match {
     Whitelist,
 }
 
+/// How the lines of a file are found in its bytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Decoding {
+    /// They begin at this offset, after any byte order mark.
+    Plain(usize),
+    /// They are in this text. Versions up to 0.5.0 do not find them.
+    Converted(Vec<u8>),
+    Failed,
+}
+
 /// The rules of one file.
 #[derive(Clone)]
 pub struct Rules {
     /// The content of the file; `None` while this node does not have it.
     text: Option<Vec<u8>>,
+    decoding: Decoding,
     lines: Vec<PatternLine>,
     bad: Vec<BadLine>,
 }
@@ -150,28 +188,17 @@ impl Rules {
     /// Parses a rule file. Invalid lines are in [`Self::bad`]; the others are in force.
     #[must_use]
     pub fn parse(text: &[u8]) -> Self {
-        if text.contains(&0) {
-            // No name has a zero byte, so no line could match.
-            let why = "the file is UTF-16 or binary: save it as UTF-8".to_owned();
-            return Self {
-                text: Some(text.to_vec()),
-                lines: Vec::new(),
-                bad: vec![BadLine { line: 0, why }],
-            };
-        }
-        let (mut lines, mut bad) = (Vec::new(), Vec::new());
-        let bom = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
-        let mut next = text.len() - bom.len();
-        for (line, number) in bom.split(|byte| *byte == b'\n').zip(1u32..) {
+        let Some(decoded) = encoding::decode(text) else {
+            let text = Some(text.to_vec());
+            return Self { text, decoding: Decoding::Failed, ..Self::unknown() };
+        };
+        let (mut lines, mut bad, mut next) = (Vec::new(), Vec::new(), 0);
+        for (line, number) in decoded.split(|byte| *byte == b'\n').zip(1u32..) {
             let start = next;
             next += line.len() + 1;
             let line = line.strip_suffix(b"\r").unwrap_or(line);
             if let Err(why) = add_line(&mut lines, line, start) {
                 bad.push(BadLine { line: number, why });
-            } else if has_lone_return(line) {
-                let why = "it has a carriage return (CR) that does not end a line, so what follows is no rule of \
-                           its own: save the file with LF or CRLF line ends";
-                bad.push(BadLine { line: number, why: why.to_owned() });
             } else if let Some(blank) = unusual_space(line) {
                 // It counts as it is, as in git: every node must read it alike.
                 let why = format!(
@@ -185,14 +212,18 @@ impl Rules {
         bad.truncate(BAD_LINES_MAX);
         bad.shrink_to_fit();
         lines.shrink_to_fit();
-        Self { text: Some(text.to_vec()), lines, bad }
+        let decoding = match decoded {
+            Cow::Borrowed(plain) => Decoding::Plain(text.len() - plain.len()),
+            Cow::Owned(converted) => Decoding::Converted(converted),
+        };
+        Self { text: Some(text.to_vec()), decoding, lines, bad }
     }
 
     /// The rules of a file whose bytes are not here yet: everything below it is left alone until
     /// then.
     #[must_use]
     pub fn unknown() -> Self {
-        Self { text: None, lines: Vec::new(), bad: Vec::new() }
+        Self { text: None, decoding: Decoding::Plain(0), lines: Vec::new(), bad: Vec::new() }
     }
 
     /// The rules of a file that is too long: no line of it is in force.
@@ -208,6 +239,22 @@ impl Rules {
         self.text.as_deref()
     }
 
+    /// Its lines in UTF-8; `None` if the content is unknown or cannot be decoded.
+    #[must_use]
+    pub fn decoded(&self) -> Option<&[u8]> {
+        match &self.decoding {
+            Decoding::Plain(start) => self.text.as_ref()?.get(*start..),
+            Decoding::Converted(text) => Some(text),
+            Decoding::Failed => None,
+        }
+    }
+
+    /// Whether the file cannot be decoded. It then has no lines, and the caller sends no new file below it.
+    #[must_use]
+    pub fn is_undecodable(&self) -> bool {
+        self.decoding == Decoding::Failed
+    }
+
     /// The invalid lines.
     #[must_use]
     pub fn bad(&self) -> &[BadLine] {
@@ -218,8 +265,8 @@ impl Rules {
     /// and none of them takes anything back.
     #[must_use]
     pub fn only_adds_to(&self, former: &Self) -> bool {
-        let (Some(new), Some(old)) = (&self.text, &former.text) else { return false };
-        let Some(added) = new.strip_prefix(old.as_slice()) else { return false };
+        let (Some(new), Some(old)) = (self.decoded(), former.decoded()) else { return false };
+        let Some(added) = new.strip_prefix(old) else { return false };
         let whole = old.is_empty() || old.ends_with(b"\n") || added.starts_with(b"\n");
         (whole || added.is_empty())
             && !added.split(|byte| *byte == b'\n').any(|line| line.starts_with(b"!"))
@@ -228,7 +275,10 @@ impl Rules {
     /// The result of the last matching line for a path relative to the file's directory, with the
     /// line number.
     fn of(&self, below: &[&[u8]], is_dir: bool) -> Match {
-        let Some(text) = &self.text else { return Match::Ignore(0) };
+        if self.text.is_none() {
+            return Match::Ignore(0);
+        }
+        let text = self.decoded().unwrap_or_default();
         for line in self.lines.iter().rev() {
             let start = usize::try_from(line.start).unwrap_or(usize::MAX);
             if let Some((before, pattern)) = text.split_at_checked(start)
@@ -245,17 +295,22 @@ impl Rules {
         Match::None
     }
 
+    /// Whether a line ignores this name in some subdirectory, and so stops doing that if the subdirectory moves.
+    #[must_use]
+    pub fn names_in_subdirectory(&self, name: &Name, is_dir: bool) -> bool {
+        let text = self.decoded().unwrap_or_default();
+        self.lines.iter().filter(|line| !line.is_negated).any(|line| {
+            let pattern = usize::try_from(line.start).ok().and_then(|start| text.get(start..));
+            pattern.is_some_and(|it| line.glob.names_in_subdirectory(it, name.as_bytes(), is_dir))
+        })
+    }
+
     /// The text of a line.
     fn line(&self, number: u32) -> Option<String> {
         let at = usize::try_from(number).ok()?.checked_sub(1)?;
-        let line = self.text.as_ref()?.split(|byte| *byte == b'\n').nth(at)?;
-        Some(String::from_utf8_lossy(line).trim_start_matches('\u{feff}').trim_end().to_owned())
+        let line = self.decoded()?.split(|byte| *byte == b'\n').nth(at)?;
+        Some(String::from_utf8_lossy(line).trim_end().to_owned())
     }
-}
-
-/// Whether text follows a carriage return. The usual patterns for the file `Icon\r` of macOS have none, or a bracket.
-fn has_lone_return(line: &[u8]) -> bool {
-    line.array_windows().any(|[first, next]| *first == b'\r' && !b"\r]".contains(next))
 }
 
 /// A character at the start or end of the line that looks like a space but is not one.
@@ -360,6 +415,22 @@ impl Ignored {
     #[must_use]
     pub fn certainly_by(&self, path: &RelPath, is_dir: bool) -> Option<RuleRef> {
         self.by(path, is_dir).filter(RuleRef::is_known)
+    }
+
+    /// The file that cannot be decoded, and so may be meant to ignore a path.
+    #[must_use]
+    pub fn undecodable_above(&self, path: &RelPath) -> Option<RuleRef> {
+        let (dir, _) = self
+            .files()
+            .find(|(dir, rules)| rules.is_undecodable() && path != *dir && path.is_within(dir))?;
+        Some(RuleRef::undecodable(dir.join(&Name::made(IGNORE_FILE.to_owned()))))
+    }
+
+    /// Whether versions up to 0.5.0 may not see a rule, because of the encoding or the line ends of its file.
+    #[must_use]
+    pub fn is_converted(&self, rule: &RuleRef) -> bool {
+        let rules = rule.file.split().and_then(|(dir, _)| self.files.get(&dir));
+        rules.is_some_and(|rules| matches!(rules.decoding, Decoding::Converted(_)))
     }
 
     /// The rule that ignores an entry whose parent directories `above` are not ignored.
@@ -503,13 +574,13 @@ mod tests {
         let all = Ignored::new([(RelPath::root(), Arc::new(marked))].into());
         assert!(by(&all, "x.o").is_some() && by(&all, "x.a").is_some());
         let utf16: Vec<u8> = "*.o\n*.a\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        assert!(Rules::parse(&utf16).bad()[0].why.contains("UTF-16"));
+        for text in [&utf16[..], b"# objects\r*.a\r"] {
+            let all = Ignored::new([(RelPath::root(), Arc::new(Rules::parse(text)))].into());
+            assert_eq!(by(&all, "x.a").unwrap(), ".pickboxignore:2 '*.a'");
+        }
         let blank = Rules::parse("*.o\n*.a\u{a0}\n".as_bytes());
         assert!(blank.bad().len() == 1 && blank.bad()[0].line == 2, "{:?}", blank.bad());
         assert!(blank.bad()[0].why.contains("U+00A0"));
-        for text in ["*.o\r.env\r", "# secrets\r.env"] {
-            assert!(Rules::parse(text.as_bytes()).bad()[0].why.contains("(CR)"), "{text:?}");
-        }
         assert_eq!(Rules::parse(b"Icon\r\r\nIcon[\r]\n").bad(), []);
     }
 

@@ -209,6 +209,22 @@ impl Glob {
             }
     }
 
+    /// Whether it spells out a directory, and matches this name there.
+    pub(crate) fn names_in_subdirectory(
+        self,
+        text: &[u8],
+        name: &[u8],
+        is_directory: bool,
+    ) -> bool {
+        let mut own = self.names(text).filter_map(|it| match it {
+            Wild::One(pattern) => Some(pattern),
+            Wild::Many => None,
+        });
+        (is_directory || !self.only_directories)
+            && own.next().is_some()
+            && own.last().is_some_and(|pattern| matches_name(pattern, name))
+    }
+
     fn body(self, text: &[u8]) -> &[u8] {
         let body = text.get(..self.body_len.into()).unwrap_or_default();
         body.strip_prefix(b"/").unwrap_or(body)

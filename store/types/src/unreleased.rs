@@ -30,7 +30,7 @@ pub struct UnreleasedFiles {
     pub within: Vec<String>,
     /// Patterns for `unignore=always`: that of the lost rule, or else one for each named file.
     pub release: Vec<String>,
-    /// The same for `unignore=never`.
+    /// The same for `unignore=never`. There are none if the cluster has other files at these paths.
     pub keep: Vec<String>,
 }
 
@@ -55,13 +55,21 @@ impl PinnedEntry {
 pub struct PinnedEntries {
     /// Those that await a decision, by the pattern of their lost rule.
     undecided: BTreeMap<String, Vec<PinnedEntry>>,
+    in_the_way: Vec<PinnedEntry>,
     others: Vec<PinnedEntry>,
 }
 
 impl PinnedEntries {
     /// Adds one that has lost this rule, and awaits a decision.
     pub fn add_undecided(&mut self, rule: &RuleRef, entry: PinnedEntry) {
-        self.undecided.entry(from_the_top(rule)).or_default().push(entry);
+        // An empty text is no pattern, so each file is named by itself.
+        let lost = if rule.is_presumed() { String::new() } else { from_the_top(rule) };
+        self.undecided.entry(lost).or_default().push(entry);
+    }
+
+    /// Adds one that awaits a decision although the cluster has its path, so that no rule can keep it.
+    pub fn add_in_the_way(&mut self, entry: PinnedEntry) {
+        self.in_the_way.push(entry);
     }
 
     /// Adds one that is no problem, and that no advice may release.
@@ -72,11 +80,16 @@ impl PinnedEntries {
     /// Describes those that await a decision, in at most [`GROUPS_MAX`] groups.
     #[must_use]
     pub fn report(&self, rules: &RuleSet) -> Vec<UnreleasedFiles> {
-        let first = self.undecided.iter().take(GROUPS_MAX);
-        let mut groups: Vec<_> =
-            first.map(|(lost, entries)| self.group(lost, entries, rules)).collect();
+        let mut groups = Vec::new();
+        if !self.in_the_way.is_empty() {
+            let group = self.group("", &self.in_the_way, rules);
+            groups.push(UnreleasedFiles { keep: Vec::new(), ..group });
+        }
+        let room = GROUPS_MAX - groups.len();
+        let first = self.undecided.iter().take(room);
+        groups.extend(first.map(|(lost, entries)| self.group(lost, entries, rules)));
         if let Some(last) = groups.get_mut(GROUPS_MAX - 1) {
-            last.within = covering(&self.undecided.values().skip(GROUPS_MAX - 1).flatten());
+            last.within = covering(&self.undecided.values().skip(room - 1).flatten());
         }
         groups
     }
@@ -132,12 +145,16 @@ impl UnreleasedFiles {
             1 => "all that the rule ignored, on every host",
             _ => "the named files",
         };
+        let otherwise = if self.keep.is_empty() {
+            "To get the cluster's version instead, move it out of the folder".to_owned()
+        } else {
+            format!("To keep it ignored, run `{}`", command(&self.keep, "never"))
+        };
         format!(
-            "{}{more}: stays on {node} and is not replicated, although its ignore rule is gone. To replicate {which}, \
-             run `{}`. To keep it ignored, run `{}`",
+            "{}{more}: stays on {node} and is not replicated, although its ignore rule is gone or unknown. To \
+             replicate {which}, run `{}`. {otherwise}",
             self.paths.join(", "),
             command(&self.release, "always"),
-            command(&self.keep, "never")
         )
     }
 }

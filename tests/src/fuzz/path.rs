@@ -1,6 +1,9 @@
-//! Names and paths, however they come: as bytes, in a line, in JSON, in an entry.
+//! Names and paths, however they come: as bytes, in a line, in JSON, in an entry, as the rules of an ignore file.
+
+use std::sync::Arc;
 
 use pickbox_admin::path_text::{from_json, from_line, to_json};
+use pickbox_store::ignored::{Ignored, Rules};
 use pickbox_store::name::{Name, RelPath};
 
 use super::world::{is_name, is_path};
@@ -21,6 +24,26 @@ pub(super) fn take(bytes: &[u8]) {
     }
     if let Ok((path, _)) = postcard::take_from_bytes::<RelPath>(bytes) {
         check(&path);
+    }
+    check_rules(bytes);
+}
+
+/// Any bytes are rules or are undecodable, and a text means in UTF-16 what it means in UTF-8.
+fn check_rules(bytes: &[u8]) {
+    let Ok(path) = RelPath::new("a/b") else { return };
+    let judge = |rules: Rules| Ignored::new([(RelPath::root(), Arc::new(rules))].into());
+    let rules = Rules::parse(bytes);
+    assert_eq!(rules.is_undecodable(), rules.decoded().is_none());
+    let all = judge(rules);
+    let rule = all.by(&path, false);
+    assert!(rule.is_none() || all.undecodable_above(&path).is_none(), "{rule:?}");
+    let is_plain = |char: char| char != '\u{feff}' && (!char.is_control() || "\r\n".contains(char));
+    if let Some(text) = str::from_utf8(bytes).ok().filter(|text| text.chars().all(is_plain)) {
+        let marked = format!("\u{feff}{text}");
+        let wide: Vec<_> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let wide = Rules::parse(&wide);
+        // A last byte that is a line feed may be the end of a line in UTF-8.
+        assert!(wide.is_undecodable() || judge(wide).by(&path, false) == rule, "in UTF-16");
     }
 }
 
@@ -53,7 +76,10 @@ fn check(path: &RelPath) {
 pub(super) fn examples() -> Vec<Vec<u8>> {
     let long = [b'x'; 255];
     let deep = b"d/".repeat(2047);
-    let texts: [&[u8]; 18] = [
+    let texts: [&[u8]; 21] = [
+        b"\xff\xfeb\0\r\0\n\0",
+        b"\0a\0/\0\n",
+        b"# c\r*\r!a\r",
         b"",
         b"a",
         b"a/b/c",

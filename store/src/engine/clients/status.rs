@@ -51,6 +51,7 @@ impl Engine {
         self.report_files(&mut alarms, &mut waiting)?;
         let unreleased = self.unreleased()?;
         alarms.extend((!unreleased.is_empty()).then(|| self.unreleased_alarm()));
+        alarms.extend(self.undecodable_alarm());
         alarms.extend(self.set_aside_alarm());
         alarms.extend(self.unreplicated_alarm()?);
         // There can be many holds, and a report to another node is cut at its end.
@@ -190,7 +191,7 @@ impl Engine {
 
     fn unreleased_alarm(&self) -> Alarm {
         let text = format!(
-            "an ignore rule was removed, but its files on {} are still not replicated, because they may be secrets: \
+            "files on {} are not replicated although their ignore rule is gone or unknown, because they may be secrets: \
              release or keep them with the rule `unignore`",
             self.name
         );

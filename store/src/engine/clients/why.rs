@@ -14,7 +14,7 @@ use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
 use crate::folder::{self, Found};
 use crate::history_rows::{HistoryFilter, Reason as Ended};
-use crate::ignored::RuleRef;
+use crate::ignored::IGNORE_FILE;
 use crate::lease::Lease;
 use crate::name::RelPath;
 use crate::placed::LocalId;
@@ -116,8 +116,11 @@ impl Engine {
             reasons.push(Reason::SideFile);
         }
         let is_directory = stat.is_surely(|stat| stat.kind == folder::Kind::Directory);
-        if let Some(RuleRef { file, line, pattern }) = self.ignored_here(path, is_directory)? {
-            reasons.push(Reason::Ignored { file: file.to_string(), line: line.into(), pattern });
+        if let Some(rule) = self.ignored_here(path, is_directory)? {
+            let file =
+                if rule.file.is_root() { IGNORE_FILE.to_owned() } else { rule.file.to_string() };
+            let line = if rule.is_presumed() { 0 } else { rule.line.into() };
+            reasons.push(Reason::Ignored { file, line, pattern: rule.pattern });
             reasons.extend(self.is_only_pinned(path, is_directory).then_some(Reason::StaysIgnored));
         }
         let is_file = stat.is_surely(|stat| stat.kind == folder::Kind::File);
@@ -222,9 +225,10 @@ impl Engine {
                     | LeftOut::Attributes(errno)
                     | LeftOut::Unlisted(errno) => Reason::Unreadable(shown, errno.raw_os_error()),
                     LeftOut::TooLong => Reason::TooLong(shown),
-                    LeftOut::LongRules | LeftOut::Corrupt | LeftOut::Refused(_) => {
-                        Reason::Refused(why.to_string())
-                    }
+                    LeftOut::LongRules
+                    | LeftOut::UndecodableRules
+                    | LeftOut::Corrupt
+                    | LeftOut::Refused(_) => Reason::Refused(why.to_string()),
                 });
             }
             let Some((parent, _)) = at.split() else { return };

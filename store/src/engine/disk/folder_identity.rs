@@ -65,7 +65,7 @@ enum RootMark {
     None,
     Ours,
     /// The mark of another member number, met by a new index: most likely this node, before it was admitted anew.
-    Former,
+    Former(u64),
     Other(String),
 }
 
@@ -111,18 +111,29 @@ impl FolderOwner {
     /// If the index is new and the mark is of another member of this cluster, the folder counts as this node's own,
     /// from before it got a new number. Should it belong to another member, its files are in the same log.
     fn classify(&self, text: String, is_new: bool) -> RootMark {
+        let member = text.strip_prefix(&format!("pickbox 1 {} ", self.cluster));
         if text == self.mark() {
             RootMark::Ours
-        } else if is_new && text.starts_with(&format!("pickbox 1 {} ", self.cluster)) {
-            RootMark::Former
+        } else if let Some(number) = member.filter(|_| is_new) {
+            RootMark::Former(number.parse().unwrap_or_default())
         } else {
             RootMark::Other(text)
         }
     }
 }
 
+/// The result of [`check`].
+#[derive(Debug)]
+pub(in crate::engine) struct Checked {
+    pub(in crate::engine) standing: Standing,
+    /// The mark, if the file system keeps it.
+    pub(in crate::engine) mark: Option<String>,
+    /// The number of the member whose mark a new index has found on the folder.
+    pub(in crate::engine) former_member: Option<u64>,
+}
+
 /// Checks that the folder belongs to this node, marks it and stores its identity. A refused folder and its rows stay as
-/// they are. Also returns the mark, if the file system keeps it.
+/// they are.
 ///
 /// # Errors
 /// [`Fatal::FolderMismatch`] if it is another folder and the rule does not accept that; [`Fatal::MarkUnreadable`] if
@@ -133,7 +144,7 @@ pub(in crate::engine) fn check(
     state: &StateDir,
     owner: FolderOwner,
     options: FolderOptions,
-) -> Result<(Standing, Option<String>), Fatal> {
+) -> Result<Checked, Fatal> {
     let ours = owner.mark();
     let stat = folder.identity();
     let row = meta_of(index, ROOT_ROW)?;
@@ -156,8 +167,9 @@ pub(in crate::engine) fn check(
             Standing::Anew
         }
     };
+    let former_member = if let RootMark::Former(number) = mark { Some(number) } else { None };
     match standing {
-        Standing::First if owner.former || mark == RootMark::Former => {
+        Standing::First if owner.former || former_member.is_some() => {
             // A node that is admitted anew by itself keeps its edits, whatever flag it first joined with.
             let rule = match options.existing_files {
                 ExistingFilesPolicy::Discard if !owner.former => ExistingFilesPolicy::Discard,
@@ -183,7 +195,7 @@ pub(in crate::engine) fn check(
         let bytes = postcard::to_allocvec(&now).map_err(|_| Fatal::Encode)?;
         set_meta_of(index, ROOT_ROW, &bytes)?;
     }
-    Ok((standing, marked.then_some(ours)))
+    Ok(Checked { standing, mark: marked.then_some(ours), former_member })
 }
 
 fn is_marked_now(folder: &Folder, mark: &str) -> bool {
@@ -235,7 +247,7 @@ mod tests {
         let foreign = RootMark::Other("x".into());
         for (known, mark, expected) in [
             (None, RootMark::None, Ok(())),
-            (None, RootMark::Former, Ok(())),
+            (None, RootMark::Former(2), Ok(())),
             (None, foreign.clone(), Err(FolderMismatch::Foreign("x".into()))),
             (Some(same), RootMark::Ours, Ok(())),
             (Some(same), foreign, Err(FolderMismatch::Foreign("x".into()))),

@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::folder::{Dir, FolderError};
+use crate::folder::{Dir, FolderError, Found};
 use crate::name::Name;
 
 /// What a new version of a file has to survive.
@@ -30,12 +30,15 @@ pub(in crate::engine) fn load<T: DeserializeOwned + Default>(
     state: &Dir,
     name: &str,
 ) -> Result<Option<T>, FolderError> {
-    let file = match state.open_read(&Name::made(name.into())) {
-        Err(FolderError::Absent(_)) => return Ok(Some(T::default())),
-        other => other?,
-    };
-    let size = file.stat().ok().and_then(|stat| usize::try_from(stat.size).ok());
-    Ok(size.and_then(|size| decode(&file.read_up_to(size).ok()?)))
+    Ok(read(state, name).known()?.unwrap_or_else(|| Some(T::default())))
+}
+
+/// The value in a file, which is `None` if its bytes are damaged or cannot be read.
+pub(in crate::engine) fn read<T: DeserializeOwned>(state: &Dir, name: &str) -> Found<Option<T>> {
+    Found::from(state.open_read(&Name::made(name.into()))).map(|file| {
+        let size = usize::try_from(file.stat().ok()?.size).ok()?;
+        decode(&file.read_up_to(size).ok()?)
+    })
 }
 
 /// Replaces a file in one step.

@@ -148,7 +148,7 @@ impl Adoption {
 }
 
 /// Whether a file was made before a time.
-pub(super) fn was_there(stat: &Stat, since: Time) -> bool {
+pub(in crate::engine) fn was_there(stat: &Stat, since: Time) -> bool {
     let born = if stat.btime == Time::default() { stat.ctime } else { stat.btime };
     born < since
 }

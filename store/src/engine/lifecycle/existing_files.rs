@@ -22,6 +22,10 @@ impl Engine {
         self.lifecycle.adoption.as_ref().map_or(ExistingFilesPolicy::Merge, Adoption::rule)
     }
 
+    pub(super) fn discards_existing_files(&self) -> bool {
+        self.existing_files_policy() == ExistingFilesPolicy::Discard
+    }
+
     /// Whether the folder must stay as it is, because an operator must decide or may have to.
     pub(in crate::engine) fn awaits_adoption_decision(&self) -> bool {
         self.existing_files_policy() == ExistingFilesPolicy::Ask

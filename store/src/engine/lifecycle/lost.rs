@@ -6,7 +6,7 @@
 
 use crate::engine::disk::state_dir::StateDir;
 use crate::engine::rows::journal_file::is_journal;
-use crate::folder::{Dir, FolderError};
+use crate::folder::{Dir, FolderError, Found};
 use crate::name::Name;
 
 /// The directory of former states.
@@ -38,6 +38,16 @@ pub(in crate::engine) fn was_set_aside(state: &StateDir) -> Result<bool, FolderE
         other => other?,
     };
     Ok(has(&lost, KEPT)? || has(&lost, MOVING)?)
+}
+
+/// Whether the former state is one that an engine has worked with, so that the state directory is not a new one.
+pub(in crate::engine) fn has_used_state(state: &StateDir) -> Result<bool, FolderError> {
+    let kept = state
+        .dir()?
+        .open_dir(&Name::made(LOST.into()))
+        .and_then(|lost| lost.open_dir(&Name::made(KEPT.into())));
+    let names = Found::from(kept).and_then(|kept| kept.names()).known()?;
+    Ok(names.is_some_and(|names| names.iter().any(is_journal)))
 }
 
 /// Calls `step` before each change, so that a test can simulate a crash there.

@@ -19,7 +19,7 @@ use crate::engine::cluster::{ClusterState, Metrics, founding_mark};
 use crate::engine::cuts::Cuts;
 use crate::engine::databases::Databases;
 use crate::engine::deletions::Deletions;
-use crate::engine::disk::folder_identity::{self, FolderOptions, FolderOwner, Standing};
+use crate::engine::disk::folder_identity::{self, Checked, FolderOptions, FolderOwner, Standing};
 use crate::engine::disk::owners::Owners;
 use crate::engine::disk::{Directories, DiskState};
 use crate::engine::fatal::Fatal;
@@ -29,7 +29,7 @@ use crate::engine::inbound::Inbound;
 use crate::engine::keeping::{Keeping, backfill};
 use crate::engine::lifecycle::adoption::ExistingFilesPolicy;
 use crate::engine::lifecycle::filling;
-use crate::engine::lifecycle::lost::was_set_aside;
+use crate::engine::lifecycle::lost::{has_used_state, was_set_aside};
 use crate::engine::lifecycle::options::EngineOptions;
 use crate::engine::lifecycle::{Lifecycle, StartPhase, adoption};
 use crate::engine::order::Order;
@@ -41,6 +41,7 @@ use crate::engine::rows::Rows;
 use crate::engine::rows::journal_file::JournalFile;
 use crate::engine::scrub::Scrubs;
 use crate::engine::sightings::Sightings;
+use crate::engine::sightings::ignoring::Lost;
 use crate::engine::state::Engine;
 use crate::folder::Found;
 use crate::index::Index;
@@ -59,7 +60,7 @@ impl Engine {
         let owner = FolderOwner { cluster: *cluster, node: *me, former: was_set_aside(state)? };
         let rules =
             FolderOptions { folder: options.folder_rule, existing_files: options.existing_files };
-        let (standing, mark) =
+        let Checked { standing, mark, former_member } =
             folder_identity::check(&index, &options.folder, state, owner, rules)?;
         if matches!(standing, Standing::First | Standing::Anew) {
             filling::note(&index)?;
@@ -82,6 +83,15 @@ impl Engine {
         }
         if standing == Standing::Anew {
             engine.forget_former_disk()?;
+        }
+        // With `--discard-local`, a person has decided about the files that the log does not have.
+        if standing == Standing::First
+            && engine.adopts_former()
+            && !engine.discards_existing_files()
+        {
+            let has_state = has_used_state(&engine.disk.state)?;
+            let without_state = former_member.map_or(Lost::Pins, Lost::StateOf);
+            engine.note_pin_loss(if has_state { Lost::Rows } else { without_state })?;
         }
         engine.recover_rows(&former)
     }
@@ -275,6 +285,7 @@ impl Engine {
         self.check_versions_after_cut();
         self.begin_scan_after_cut()?;
         self.keep_former_rules(LocalId::ROOT)?;
+        self.search_after_pin_loss()?;
         // The watcher walks the folder at its start. Its sightings waited until now.
         self.compare_all()
     }

@@ -28,6 +28,8 @@
 //!
 //! - `departures` pins the files that lose their rule by a move, `rule_deletions` those whose ignore file is lost.
 //!   A pin ignores one name on this host (`pins`, `pin_upkeep`). `gaps` covers what could not be listed.
+//! - `lost_pins` withholds what may have been pinned if the pins are lost, and `undecodable` the new files below an
+//!   ignore file that cannot be decoded.
 //! - `following` and `homecoming` decide what a directory gets from the one that it replaces (`copies`, `trails`).
 //! - `leftovers` removes the files that may go with their directory.
 
@@ -45,6 +47,7 @@ mod ignore_state;
 mod ignored_rows;
 mod last_versions;
 mod leftovers;
+mod lost_pins;
 mod paths;
 mod pin_upkeep;
 mod pins;
@@ -52,6 +55,7 @@ mod review;
 mod rule_deletions;
 mod rule_files;
 mod trails;
+mod undecodable;
 mod unreleased;
 mod untracking;
 
@@ -61,6 +65,8 @@ use std::sync::Arc;
 use self::departed::Departures;
 use self::gaps::Gaps;
 use self::last_versions::LastVersions;
+pub(in crate::engine) use self::lost_pins::Lost;
+use self::lost_pins::PinLoss;
 use self::pins::{PinnedPaths, Pins};
 use self::trails::{Arrivals, Trails};
 use self::untracking::Untracking;
@@ -109,6 +115,8 @@ pub(in crate::engine) struct IgnoreRules {
     pinned: PinnedPaths,
     departures: Departures,
     gaps: Gaps,
+    /// A loss of the pins, until the folder has been searched for the files that may have had one.
+    loss: Option<PinLoss>,
     /// Directories whose outdated ignore files could not be read. Nothing below them is sent meanwhile.
     unread: BTreeSet<LocalId>,
     /// Ignore files that were deleted here and that the log still has, by their rows.
@@ -175,6 +183,11 @@ impl IgnoreRules {
     /// Whether rules are in force whose content is not here yet.
     fn has_unknown(&self) -> bool {
         self.files.values().any(|file| file.rules.text().is_none())
+    }
+
+    /// Whether an ignore file cannot be decoded.
+    fn has_undecodable(&self) -> bool {
+        self.files.values().any(|file| file.rules.is_undecodable())
     }
 
     /// Whether the folder must still be walked, because files were passed over while rules were not known.

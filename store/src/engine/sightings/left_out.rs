@@ -5,7 +5,7 @@ use std::fmt;
 
 use rustix::io::Errno;
 
-use crate::ignored::IGNORE_BYTES_MAX;
+use crate::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE};
 use crate::name::{Name, RelPath};
 use crate::op::Refusal;
 
@@ -34,6 +34,8 @@ pub(in crate::engine) enum LeftOut {
     TooLong,
     /// It is an ignore file over the size limit.
     LongRules,
+    /// It is a new file below an ignore file that cannot be decoded.
+    UndecodableRules,
     /// It is rotten, and its change needs a sound copy that no node has delivered.
     Corrupt,
     /// The log refused it.
@@ -72,6 +74,10 @@ impl fmt::Display for LeftOut {
                 f,
                 "longer than {IGNORE_BYTES_MAX} bytes: move some rules into files in \
                  subdirectories; the previous rules still apply"
+            ),
+            Self::UndecodableRules => write!(
+                f,
+                "a {IGNORE_FILE} file above it cannot be decoded, and may be meant to ignore it: save that file as UTF-8"
             ),
             Self::Corrupt => f.write_str(
                 "it is corrupt on this disk, and no reachable host has an intact copy: restore it \

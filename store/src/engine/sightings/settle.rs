@@ -136,7 +136,7 @@ impl Engine {
                 }
                 if *decision == Decision::Delete {
                     self.vanished_for_good(id, &row)?;
-                } else {
+                } else if !self.withholds_new(id, &row)? {
                     self.is_to_be_proposed(id, row)?;
                 }
             }
@@ -233,7 +233,9 @@ impl Engine {
             {
                 return self.hash_locally(id, row);
             }
-            if row.base.is_none() && self.handle_existing_file(id, row)? {
+            if row.base.is_none() && self.handle_existing_file(id, row)?
+                || self.withholds_new(id, row)?
+            {
                 return Ok(());
             }
             if self.awaits_adoption_decision() {

@@ -3,6 +3,7 @@
 mod failed_listings;
 mod following;
 mod leaving_the_tree;
+mod unknown_rules;
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};

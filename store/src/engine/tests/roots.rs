@@ -202,7 +202,7 @@ fn a_mark_that_cannot_be_read_does_not_make_it_another_folder() {
             FolderOwner { cluster: ClusterId([7; 16]), node: NodeId::new(1), former: false };
         let options = FolderOptions { folder: rule, existing_files: ExistingFilesPolicy::Merge };
         folder_identity::check(&index, &folder, &state, owner, options)
-            .map(|(standing, _)| standing)
+            .map(|checked| checked.standing)
     };
     assert_eq!(check(FolderRule::Marked).unwrap(), Standing::First);
     disk.set_hook(Some(Box::new(

@@ -154,6 +154,9 @@ impl Engine {
         if self.settle_ignored(id, row)? {
             return Ok(Drafted::Blocked(Blocker::Rules));
         }
+        if self.withholds_new(id, row)? {
+            return Ok(Drafted::Taken);
+        }
         let agreed = match &row.base {
             Some(base) => self.agreed(base.id)?,
             None => None,

@@ -58,7 +58,9 @@ impl Engine {
         }
         self.rule_files_changed(former, &before.here, &edited)?;
         self.check_pins_soon();
+        self.search_after_pin_loss()?;
         for (dir, rule_change) in review {
+            self.note_rule_event(dir);
             self.review(dir, rule_change, &before)?;
         }
         Ok(())

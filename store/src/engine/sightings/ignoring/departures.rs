@@ -9,12 +9,14 @@ use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
 use super::gaps::Unsearched;
+use super::lost_pins::Suspicion;
+use super::undecodable::is_new_file;
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::ignoring::departed::{FORMER_PATHS_MAX, FormerPath};
 use crate::engine::sightings::ignoring::pins::{DirectoryKey, Home, Pin};
 use crate::engine::state::Engine;
 use crate::folder::{Dir, FolderError, Found, Kind, ListedEntry};
-use crate::ignored::Ignored;
+use crate::ignored::{Ignored, RuleRef, is_ignore_file};
 use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed};
 use crate::rules::{IgnoredFiles, Unignoring};
@@ -38,6 +40,8 @@ pub(super) enum Pinning {
     ByRule,
     /// As [`Self::All`], except at paths that the log has: the line is outdated for those.
     Unlogged,
+    /// Those that may have had a pin which is [lost](super::lost_pins). It is never stored.
+    Unvouched,
 }
 
 impl Pinning {
@@ -223,7 +227,8 @@ impl Engine {
             }
         }
         search.rest.gaps.sort_unstable();
-        if by == MovedBy::Log || search.to.as_ref() != Some(&former.path) {
+        let has_moved = by == MovedBy::Log || search.to.as_ref() != Some(&former.path);
+        if has_moved && search.rest.pinning != Pinning::Unvouched {
             let is_kept = |(below, kind): &(RelPath, Kind)| {
                 let path = joined(&former.path, below);
                 let policy = self.index.rules().policy(path.as_bytes(), *kind == Kind::Directory);
@@ -258,7 +263,9 @@ impl Engine {
         };
         let Some(searched) = self.identify(search, &dir, at.below)? else { return Ok(()) };
         let row = searched.row.map_or(Ok(None), |id| self.row(id))?;
-        if row.is_some_and(|row| (Some(row.parent), &row.name) != (at.parent_row, &at.name)) {
+        let has_moved =
+            row.is_some_and(|row| (Some(row.parent), &row.name) != (at.parent_row, &at.name));
+        if has_moved && search.rest.pinning != Pinning::Unvouched {
             // It came here from another path, and is searched when the watcher reports that.
             return Ok(());
         }
@@ -299,8 +306,13 @@ impl Engine {
             return Ok(true);
         }
         let (below, is_directory) = (at.below.join(name), kind == Kind::Directory);
+        let path = search.to.as_ref().map(|to| joined(to, &below));
+        if search.rest.pinning == Pinning::Unvouched {
+            return path.map_or(Ok(false), |path| self.pin_unvouched(at, name, path, kind));
+        }
         // A file with a row may have been created since an earlier move.
         let own_row = at.row.map_or(Ok(None), |row| self.row_at(row, name))?.map(|(_, row)| row);
+        let is_new = own_row.as_ref().map_or(!is_directory && !is_ignore_file(name), is_new_file);
         let paths = match own_row {
             // It has not left the tree yet. With a pin it would stay there as a record that this host never changes.
             Some(row) if self.untracks() && self.is_logged(&row)? => 0,
@@ -310,9 +322,12 @@ impl Engine {
         let mut paths = search.rest.from.iter().take(paths);
         let ignored = paths.find_map(|former| {
             let origin = Some(joined(&former.path, &below)).filter(|it| it.checked().is_ok())?;
-            Some((former.rules.certainly_by(&origin, is_directory)?, origin))
+            let undecodable = || {
+                let rule = former.rules.undecodable_above(&origin).filter(|_| is_new)?;
+                (!self.has_succeeding_rules(&rule, &origin, path.as_ref())).then_some(rule)
+            };
+            Some((former.rules.certainly_by(&origin, is_directory).or_else(undecodable)?, origin))
         });
-        let path = search.to.as_ref().map(|to| joined(to, &below));
         let unignore = path.as_ref().map(|path| self.unignoring(path, is_directory));
         let mut is_covered = search.rest.pinning.covers(unignore.unwrap_or_default());
         if let (Pinning::Unlogged, Some(path), Some(_)) = (search.rest.pinning, &path, &ignored) {
@@ -330,6 +345,38 @@ impl Engine {
         }
         // In a directory that is released, a rule may keep single entries.
         Ok(is_covered || has_line)
+    }
+
+    /// Whether an ignore file goes on deciding about an entry that lay below an undecodable one at `origin`: that file
+    /// was replaced, or has moved with it.
+    fn has_succeeding_rules(
+        &self,
+        rule: &RuleRef,
+        origin: &RelPath,
+        path: Option<&RelPath>,
+    ) -> bool {
+        let (here, Some(path)) = (&self.sightings.ignoring.here, path) else { return false };
+        let has_file = |directory: RelPath| here.files().any(|(other, _)| *other == directory);
+        here.undecodable_above(path).is_some()
+            || path == origin && rule.file.split().is_some_and(|(directory, _)| has_file(directory))
+    }
+
+    /// As [`Self::pin_entry`], for the search after a loss of the pins.
+    fn pin_unvouched(
+        &mut self,
+        at: &Searched,
+        name: &Name,
+        path: RelPath,
+        kind: Kind,
+    ) -> Result<bool, Fatal> {
+        let suspicion = self.suspicion_of(at.row, &path, kind)?;
+        if suspicion == Suspicion::Withheld {
+            let since = self.index.position().index;
+            let pin = Pin::new(path, kind == Kind::Directory, RuleRef::lost(), since);
+            self.sightings.ignoring.pins.insert(at.key, name.clone(), pin);
+            self.sightings.ignoring.stale = true;
+        }
+        Ok(suspicion != Suspicion::None)
     }
 
     /// Pins the files of a directory that has lost its `rules`.

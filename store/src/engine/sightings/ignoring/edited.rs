@@ -9,6 +9,7 @@ use std::sync::Arc;
 use crate::content_id::ContentId;
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::ignoring::ignore_state::is_directory;
+use crate::engine::sightings::ignoring::undecodable::is_new_file;
 use crate::engine::state::Engine;
 use crate::folder::{FolderError, Found, Kind};
 use crate::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE, Ignored, Rules, is_ignore_file};
@@ -106,6 +107,7 @@ impl Engine {
             return Ok(false);
         }
         let Some(path) = self.path_of_row(id)? else { return Ok(false) };
-        Ok(to_come.by(&path, is_directory(row)).is_some())
+        Ok(to_come.by(&path, is_directory(row)).is_some()
+            || is_new_file(row) && to_come.undecodable_above(&path).is_some())
     }
 }

@@ -5,6 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::Lost;
 use super::departed::FormerPath;
 use super::departures::{MovedBy, Pinning, Search, joined};
 use super::pins::{DirectoryKey, HOME_MS};
@@ -64,6 +65,11 @@ impl Gaps {
         self.all.is_empty()
     }
 
+    /// Whether the search after a loss of the pins is not complete.
+    pub(super) fn has_unvouched(&self) -> bool {
+        self.all.iter().any(|rest| rest.pinning == Pinning::Unvouched)
+    }
+
     /// Keeps what is left of a search, if anything is.
     pub(super) fn keep(&mut self, rest: Unsearched) {
         if !rest.gaps.is_empty() {
@@ -75,9 +81,12 @@ impl Gaps {
 
 impl Engine {
     pub(super) fn load_gaps(&mut self) -> Result<(), Fatal> {
-        match state_file::load(&self.disk.state.dir()?, GAPS_FILE)? {
-            Some(all) => self.sightings.ignoring.gaps.all = all,
-            None => log::error!("event=pins_damaged file={GAPS_FILE}"),
+        match state_file::load(&self.disk.state.dir()?, GAPS_FILE) {
+            Ok(Some(all)) => self.sightings.ignoring.gaps.all = all,
+            Ok(None) | Err(_) => {
+                log::error!("event=pins_damaged file={GAPS_FILE}");
+                self.note_pin_loss(Lost::Pins)?;
+            }
         }
         Ok(())
     }
@@ -88,7 +97,9 @@ impl Engine {
         if !gaps.is_unsaved {
             return;
         }
-        let save = |dir| state_file::save(&dir, GAPS_FILE, &gaps.all, Survives::PowerCut);
+        // The index has the search after a loss, which version 0.5.0 could not read here.
+        let all: Vec<_> = gaps.all.iter().filter(|it| it.pinning != Pinning::Unvouched).collect();
+        let save = |dir| state_file::save(&dir, GAPS_FILE, &all, Survives::PowerCut);
         match self.disk.state.dir().map_err(Into::into).and_then(save) {
             Ok(()) => self.sightings.ignoring.gaps.is_unsaved = false,
             Err(error) if self.may_log() => log::error!("event=pins_not_saved error=\"{error}\""),
@@ -143,11 +154,15 @@ impl Engine {
         Ok(())
     }
 
-    /// Tries the unfinished searches again.
-    pub(super) fn search_gaps(&mut self) -> Result<(), Fatal> {
+    /// Tries some of the unfinished searches again.
+    pub(super) fn search_gaps_of(
+        &mut self,
+        is_due: impl Fn(&Unsearched) -> bool,
+    ) -> Result<(), Fatal> {
         for mut rest in std::mem::take(&mut self.sightings.ignoring.gaps.all) {
             let before = rest.gaps.clone();
             match self.row_of_directory(rest.top)? {
+                _ if !is_due(&rest) => {}
                 Some(id) => rest = self.search(id, rest)?,
                 None if rest.seen_ms + HOME_MS <= self.clock.now_ms => rest.gaps.clear(),
                 None => {}

@@ -109,6 +109,12 @@ impl Engine {
                      arrives"
                 ));
             }
+            if rules.is_undecodable() {
+                lines.push(format!(
+                    "{file}: cannot be decoded, because it is binary, damaged, or a mix of UTF-8 and UTF-16. New \
+                     files below its directory are not replicated until you save it as UTF-8"
+                ));
+            }
             for BadLine { line, why } in rules.bad() {
                 lines.push(match line {
                     0 => format!("{file}: its rules are not applied: {why}"),
@@ -138,6 +144,7 @@ impl Engine {
                 ));
             }
         }
+        lines.extend(self.spared_line()?);
         lines.extend(self.pin_lines());
         lines.extend(self.trail_lines()?);
         Ok(lines)

@@ -8,8 +8,11 @@ use pickbox_raft::terminal::shell_word;
 use crate::agreed::level::Level;
 use crate::engine::disk::state_file::{self, Survives};
 use crate::engine::fatal::Fatal;
-use crate::engine::sightings::ignoring::RuleChange;
-use crate::engine::sightings::ignoring::pins::{DirectoryKey, HOME_MS, Pin, PinnedPaths, RuleEdit};
+use crate::engine::sightings::ignoring::departures::Pinning;
+use crate::engine::sightings::ignoring::pins::{
+    DirectoryKey, HOME_MS, Pin, PinPaths, PinnedPaths, Pins, RuleEdit,
+};
+use crate::engine::sightings::ignoring::{Lost, RuleChange};
 use crate::engine::state::Engine;
 use crate::folder::Found;
 use crate::ignored::line_for;
@@ -22,6 +25,8 @@ const PINS_FILE: &str = "ignored";
 /// The files with the paths of their directories, and with what became of the entries of replaced directories.
 const PATHS_FILE: &str = "ignored-paths";
 const TRAILS_FILE: &str = "ignored-trails";
+/// The row of the engine's table that says that [`PINS_FILE`] was written, so that its absence is a loss.
+const STORED_ROW: &str = "pins_stored";
 /// The time between two checks, and how long a pinned name may be free: editors save by renaming the old file.
 const CHECK_MS: u64 = 2_000;
 /// Pins that `status` names.
@@ -33,17 +38,32 @@ impl Engine {
         self.index.level() >= Level::RULES
     }
 
+    /// Reads the pins. If they cannot be read, or are missing although they were stored, it notes their loss.
     pub(super) fn load_pins(&mut self) -> Result<(), Fatal> {
-        match state_file::load(&self.disk.state.dir()?, PINS_FILE)? {
-            Some(pins) => self.sightings.ignoring.pins = pins,
-            None => log::error!("event=pins_damaged file={PINS_FILE}"),
-        }
         let state = self.disk.state.dir()?;
+        let paths: PinPaths =
+            state_file::load(&state, PATHS_FILE).ok().flatten().unwrap_or_default();
+        let pins = match state_file::read(&state, PINS_FILE) {
+            Found::Present(Some(pins)) => {
+                self.set_meta(STORED_ROW, &[])?;
+                Some(pins)
+            }
+            Found::Absent if paths.is_empty() && self.meta(STORED_ROW)?.is_none() => {
+                Some(Pins::default())
+            }
+            Found::Present(None) | Found::Absent | Found::Unknown(_) => None,
+        };
+        if pins.is_none() {
+            log::error!("event=pins_damaged file={PINS_FILE}");
+            self.note_pin_loss(Lost::Pins)?;
+        }
         let ignoring = &mut self.sightings.ignoring;
-        ignoring.pins.note_paths(state_file::load(&state, PATHS_FILE)?.unwrap_or_default());
+        ignoring.pins = pins.unwrap_or_default();
+        ignoring.pins.note_paths(paths);
         ignoring.pins.mark_saved();
         ignoring.trails = state_file::load(&state, TRAILS_FILE)?.unwrap_or_default();
         self.load_gaps()?;
+        self.load_pin_loss()?;
         self.check_pins_soon();
         Ok(())
     }
@@ -73,6 +93,8 @@ impl Engine {
         match self.disk.state.dir().map_err(Into::into).and_then(save) {
             Ok(()) => {
                 self.sightings.ignoring.pins.mark_saved();
+                // An index that fails ends the daemon at its next checkpoint.
+                drop(self.set_meta(STORED_ROW, &[]));
                 // A gap may end only when the pins that were found in it are stored.
                 self.save_gaps();
             }
@@ -249,7 +271,8 @@ impl Engine {
         }
         let mut is_undecided = !self.has_scanned();
         if self.has_scanned() {
-            self.search_gaps()?;
+            self.search_gaps_of(|rest| rest.pinning != Pinning::Unvouched)?;
+            self.search_after_pin_loss()?;
             is_undecided |= !self.sightings.ignoring.gaps.is_empty();
             // A pin may have come to such a path with its directory.
             self.release_pins_by_rule()?;
@@ -313,14 +336,20 @@ impl Engine {
                     Some(line) => format!("run `pickbox rule set {} unignore=always`", shell_word(line)),
                     None => "turn that line into a comment afterwards".to_owned(),
                 };
+                let why = if rule.is_presumed() {
+                    format!("it may have been ignored by {rule}")
+                } else {
+                    format!("{rule} ignored it until that rule was lost or a directory above it was moved")
+                };
                 format!(
-                    "{path}: stays on this host, because {rule} ignored it until that rule was lost or a directory \
-                     above it was moved. Add a line for this path to the ignore file. To replicate it, {release}"
+                    "{path}: stays on this host, because {why}. Add a line for this path to the ignore file. To \
+                     replicate it, {release}"
                 )
             })
             .collect();
         if let more @ 1.. = only_pinned.count() - lines.len() {
-            lines.push(format!("{more} more files stay on this host for the same reason"));
+            lines
+                .push(format!("{more} more files stay on this host although no line matches them"));
         }
         lines
     }

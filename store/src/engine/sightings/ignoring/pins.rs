@@ -168,6 +168,10 @@ impl Pins {
         self.is_unsaved = false;
     }
 
+    pub(super) fn mark_unsaved(&mut self) {
+        self.is_unsaved = true;
+    }
+
     pub(super) fn paths(&self) -> &PinPaths {
         &self.paths
     }

@@ -22,6 +22,7 @@ impl Engine {
             return Ok(());
         }
         self.review_open()?;
+        self.review_withheld()?;
         if change == RuleChange::Adds {
             return Ok(());
         }

@@ -118,7 +118,9 @@ impl Engine {
             if new.is_some_and(|new| new.content == old.content) {
                 continue;
             }
-            let new = new.filter(|_| edited.contains(&id)).map(|new| new.rules.clone());
+            // A file that cannot be decoded takes no line back.
+            let new = new.filter(|new| edited.contains(&id) && !new.rules.is_undecodable());
+            let new = new.map(|new| new.rules.clone());
             match self.index.path_of(old.dir)?.zip(new) {
                 Some((path, new)) => {
                     self.release_pins(&RuleEdit::new(path, [old.rules, new], at))?;

@@ -187,9 +187,14 @@ impl Engine {
         {
             return Ok(Some(bytes));
         }
-        let bytes_max = usize::try_from(INLINE_BYTES_MAX).unwrap_or(usize::MAX);
-        let kept = self.disk.history.open_object(content);
-        Ok(kept.and_then(|file| file.read_up_to(bytes_max).ok()).filter(is_it))
+        Ok(self.kept_rule_bytes(content))
+    }
+
+    /// The bytes of an ignore file, if the history has them.
+    pub(super) fn kept_rule_bytes(&self, content: ContentId) -> Option<Vec<u8>> {
+        let (history, bytes_max) = (&self.disk.history, usize::try_from(INLINE_BYTES_MAX).ok()?);
+        let object = history.open_object(content).and_then(|file| file.read_up_to(bytes_max).ok());
+        object.or_else(|| history.read_packed(content)).filter(|it| ContentId::of(it) == content)
     }
 
     /// Tries again to send the rules to the watcher, and to get the contents of ignore files that are not here.
@@ -221,6 +226,7 @@ impl Engine {
                 self.store_rules()?;
                 self.refresh_rules()?;
                 self.unknown_rules_end();
+                self.search_after_pin_loss()?;
                 self.review(record.parent, RuleChange::TakesBack, &before)?;
                 self.check_pins_soon();
             } else {

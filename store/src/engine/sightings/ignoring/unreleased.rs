@@ -11,14 +11,14 @@ use crate::rules::Unignoring;
 
 impl Engine {
     /// The pins whose rule is gone. Those in a deleted directory need no decision, nor do those that have only moved away
-    /// from their rule.
+    /// from their rule, unless that rule is not known.
     pub(in crate::engine) fn unreleased(&self) -> Result<Vec<UnreleasedFiles>, Fatal> {
         let (ignoring, mut pinned) = (&self.sightings.ignoring, PinnedEntries::default());
         if !self.untracks() {
             return Ok(Vec::new());
         }
         let lines = LazyCell::new(|| {
-            let texts = ignoring.files.values().filter_map(|file| file.rules.text());
+            let texts = ignoring.files.values().filter_map(|file| file.rules.decoded());
             texts
                 .flat_map(|text| text.split(|byte| *byte == b'\n'))
                 .map(<[u8]>::trim_ascii)
@@ -29,15 +29,25 @@ impl Engine {
             for (name, pin) in ignoring.pins.names_in(*key) {
                 let (path, rule, is_directory) =
                     (directory.join(name), pin.rule(), pin.is_directory);
-                let is_undecided = !is_deleted
-                    && ignoring.pinned.here.pins().contains_key(&path)
+                let has_line = |path| ignoring.here.by(path, is_directory).is_some();
+                let is_only_pinned = ignoring.pinned.here.pins().contains_key(&path)
                     && pin.absent_since_ms.is_none()
+                    && !has_line(&path);
+                // The ignore file may have moved too.
+                let has_left_its_line = || {
+                    has_line(pin.origin())
+                        || path != *pin.origin() && lines.contains(rule.pattern.trim().as_bytes())
+                };
+                let is_undecided = is_only_pinned
                     && self.unignoring(&path, is_directory) == Unignoring::default()
-                    && [&path, pin.origin()].iter().all(|it| ignoring.here.by(it, is_directory).is_none())
-                    // The ignore file may have moved too.
-                    && (path == *pin.origin() || !lines.contains(rule.pattern.trim().as_bytes()));
-                let entry = PinnedEntry { path, is_directory };
-                if is_undecided {
+                    && (rule.is_presumed() || !is_deleted && !has_left_its_line());
+                // It may be an edit, and the host would differ from the others without a word.
+                let is_in_the_way =
+                    is_only_pinned && rule.is_presumed() && self.index.resolve(&path)?.is_some();
+                let entry = PinnedEntry { path: path.clone(), is_directory };
+                if is_in_the_way {
+                    pinned.add_in_the_way(entry);
+                } else if is_undecided {
                     pinned.add_undecided(&rule, entry);
                 } else {
                     pinned.add_other(entry);

@@ -2,6 +2,10 @@
 //!
 //! Each node looks for records that the log's rules ignore, and proposes [`Op::Untrack`] for them until they are gone. So
 //! it does not matter how a record came to be ignored, or which node is down. The files stay on all disks, without rows.
+//!
+//! Versions up to 0.5.0 do not see the rules of a file that has to be converted, such as one in UTF-16. They have
+//! replicated files against them, and would send each one again that leaves the tree. So these rules take out only what
+//! is there when their file changes or a directory moves. Other records are *spared*: they stay, dormant.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -27,6 +31,10 @@ pub(super) struct Untracking {
     unsearched: BTreeSet<FileId>,
     /// By the number of names in their paths, so that a directory comes after its entries.
     found: BTreeSet<(Reverse<usize>, FileId)>,
+    /// The unsearched directories that have just moved, or whose ignore file has just changed.
+    changed: BTreeSet<FileId>,
+    /// Some of these may have gone, or not be ignored any more.
+    spared: BTreeSet<FileId>,
 }
 
 impl Engine {
@@ -76,6 +84,53 @@ impl Engine {
         }
     }
 
+    /// Notes that the entry which is being applied has moved a directory, or changed its ignore file.
+    pub(super) fn note_rule_event(&mut self, directory: FileId) {
+        if self.is_live() && self.untracks() && !self.sightings.ignoring.files.is_empty() {
+            self.sightings.ignoring.untracking.changed.insert(directory);
+        }
+    }
+
+    /// The line of STATUS about spared records.
+    pub(super) fn spared_line(&mut self) -> Result<Option<String>, Fatal> {
+        let rules = self.agreed_ignore_rules()?;
+        while let Some(id) = self.sightings.ignoring.untracking.spared.first().copied() {
+            if let Some((path, record)) = self.index.path_of(id)?.zip(self.index.record(id)?)
+                && let Some(rule) = rules.certainly_by(&path, record.body == Body::Directory)
+            {
+                return Ok(Some(format!(
+                    "{path}: is in the cluster although {rule} ignores it, because versions up to 0.5.0 misread \
+                     that file. Its changes are not replicated. To take all such files out of the cluster, save \
+                     the ignore file as UTF-8 with LF line ends"
+                )));
+            }
+            self.sightings.ignoring.untracking.spared.remove(&id);
+        }
+        Ok(None)
+    }
+
+    /// Queues a record that a change has touched, if the rules ignore it.
+    fn queue_touched(&mut self, id: FileId, record: &Record) -> Result<(), Fatal> {
+        let Some(key) = self.untracking_key(id)? else { return Ok(()) };
+        let (rules, path) =
+            (self.agreed_ignore_rules()?, self.index.path_of(id)?.unwrap_or_default());
+        let rule = rules.certainly_by(&path, record.body == Body::Directory);
+        let untracking = &mut self.sightings.ignoring.untracking;
+        // The directory whose move has brought it under the rule goes with its entries.
+        if !rule.is_some_and(|rule| rules.is_converted(&rule)) || untracking.changed.contains(&id) {
+            untracking.found.insert(key);
+        } else if !untracking.found.contains(&key) {
+            untracking.spared.insert(id);
+            // A directory cannot leave the tree without its entries.
+            let mut above = record.parent;
+            for depth in (1..key.0.0).rev() {
+                untracking.found.remove(&(Reverse(depth), above));
+                above = self.index.record(above)?.map_or(FileId::ROOT, |it| it.parent);
+            }
+        }
+        Ok(())
+    }
+
     /// The place of a record in the queue, if the rules ignore it.
     fn untracking_key(&mut self, id: FileId) -> Result<Option<(Reverse<usize>, FileId)>, Fatal> {
         let Some(record) = self.index.record(id)? else { return Ok(None) };
@@ -90,20 +145,32 @@ impl Engine {
 
     /// Whether ignored records may be left in the tree.
     pub(in crate::engine) fn has_files_to_untrack(&self) -> bool {
-        let Untracking { unsearched, found } = &self.sightings.ignoring.untracking;
+        let Untracking { unsearched, found, .. } = &self.sightings.ignoring.untracking;
         !unsearched.is_empty() || !found.is_empty()
     }
 
     /// Searches the directories whose rules changed, and drops the records that need not go any more.
     pub(in crate::engine) fn find_files_to_untrack(&mut self) -> Result<(), Fatal> {
         while let Some(top) = self.sightings.ignoring.untracking.unsearched.pop_first() {
-            let (rules, mut found) = (self.agreed_ignore_rules()?, Vec::new());
+            let (rules, mut found, mut spared) =
+                (self.agreed_ignore_rules()?, Vec::new(), Vec::new());
+            let has_changed = self.sightings.ignoring.untracking.changed.remove(&top);
+            let changed = self.index.path_of(top)?.filter(|_| has_changed);
             self.each_record_below(top, |path, id, record| {
-                if rules.certainly_by(path, record.body == Body::Directory).is_some() {
+                let Some(rule) = rules.certainly_by(path, record.body == Body::Directory) else {
+                    return;
+                };
+                let is_from_above = |changed: &RelPath| {
+                    rule.file.split().is_some_and(|(directory, _)| changed.is_within(&directory))
+                };
+                if !rules.is_converted(&rule) || changed.as_ref().is_some_and(is_from_above) {
                     found.push((Reverse(path.names().count()), id));
+                } else {
+                    spared.push(id);
                 }
             })?;
             self.sightings.ignoring.untracking.found.extend(found);
+            self.sightings.ignoring.untracking.spared.extend(spared);
         }
         while let Some(first) = self.sightings.ignoring.untracking.found.first().copied()
             && self.untracking_key(first.1)? != Some(first)
@@ -147,9 +214,8 @@ impl Engine {
                 {
                     self.untracked(touch, last)?;
                 }
-                (_, Some(_)) if !self.sightings.ignoring.files.is_empty() => {
-                    let key = self.untracking_key(touch.id)?;
-                    self.sightings.ignoring.untracking.found.extend(key);
+                (_, Some(record)) if !self.sightings.ignoring.files.is_empty() => {
+                    self.queue_touched(touch.id, record)?;
                 }
                 _ => {}
             }

@@ -1,0 +1,312 @@
+//! Withholds the files that may have been pinned, on a host that cannot vouch for its pins.
+//!
+//! Nothing tells a file that only a lost pin kept here from one that was never sent. So once the log is applied, the
+//! folder is searched, and each old entry that the log never had gets a pin without a rule. The rule `unignore` decides
+//! about it as about any other. The search is a [gap](super::gaps) until it is complete.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::departed::FormerPath;
+use super::departures::{MovedBy, Pinning};
+use super::gaps::Unsearched;
+use super::pins::DirectoryKey;
+use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use crate::engine::fatal::Fatal;
+use crate::engine::lifecycle::adoption::was_there;
+use crate::engine::outbound::wall_clock::wall_time;
+use crate::engine::state::Engine;
+use crate::folder::{Dir, Found, Kind, Stat};
+use crate::history_rows::HistoryFilter;
+use crate::ignored::{IGNORE_FILE, Ignored, Rules, is_ignore_file, is_own};
+use crate::name::{Name, RelPath};
+use crate::past::ChangeNote;
+use crate::placed::LocalId;
+use crate::record::Body;
+use crate::rules::Unignoring;
+use crate::time::Time;
+use crate::writers::Reach;
+
+/// The row of the engine's table with the [`PinLoss`]. It exists until the search is complete and its pins are stored.
+const LOSS_ROW: &str = "pins_lost";
+/// Former versions of a path that are compared, the newest first.
+const VERSIONS_MAX: usize = 64;
+
+/// What is left of the knowledge about ignored files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) enum Lost {
+    /// The pins are gone. Any file may have had one.
+    Pins,
+    /// The pins are there, but not the rows. They may be outdated, and no move since the last run is known.
+    Rows,
+    /// The state directory is new, and the folder has the mark of the member with this number. If that is another host,
+    /// the folder is a copy, and this host never had pins.
+    StateOf(u64),
+}
+
+/// A loss whose search is not complete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct PinLoss {
+    lost: Lost,
+    /// When it was noticed, by the clock that stamps files.
+    since: Time,
+}
+
+impl PinLoss {
+    /// Whether an entry may be from before the loss.
+    fn may_predate(self, stat: &Stat, now: Time) -> bool {
+        // Without a birth time, a write makes an old file look new.
+        let has_no_age = stat.btime == Time::default();
+        // The clock was set back.
+        let is_from_the_future = stat.btime.secs > now.secs.saturating_add(1);
+        was_there(stat, self.since) || has_no_age || is_from_the_future
+    }
+}
+
+/// What the search does with an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Suspicion {
+    /// It is replicated as usual. The entries of a directory are judged one by one.
+    None,
+    /// A rule ignores it, or it is no part of the folder.
+    Ignored,
+    Withheld,
+}
+
+impl Engine {
+    /// Notes a loss at a start; durable with its checkpoint.
+    pub(in crate::engine) fn note_pin_loss(&mut self, lost: Lost) -> Result<(), Fatal> {
+        let loss = PinLoss { lost, since: wall_time(&self.disk.folder) };
+        self.set_meta(LOSS_ROW, &postcard::to_allocvec(&loss).map_err(|_| Fatal::Encode)?)
+    }
+
+    /// Takes up the search that this start or a former one has noted.
+    pub(super) fn load_pin_loss(&mut self) -> Result<(), Fatal> {
+        self.sightings.ignoring.loss =
+            self.meta(LOSS_ROW)?.and_then(|it| postcard::from_bytes(&it).ok());
+        if self.sightings.ignoring.loss.is_some() {
+            self.sightings.ignoring.gaps.keep(Unsearched {
+                top: DirectoryKey::ROOT,
+                from: vec![FormerPath { path: RelPath::root(), rules: Arc::default() }],
+                by: MovedBy::User,
+                pinning: Pinning::Unvouched,
+                gaps: vec![RelPath::root()],
+                seen_ms: 0,
+            });
+        }
+        Ok(())
+    }
+
+    /// Goes on with the search, and ends the loss once the pins are stored that replace the lost ones.
+    pub(in crate::engine) fn search_after_pin_loss(&mut self) -> Result<(), Fatal> {
+        if self.sightings.ignoring.loss.is_none() || !self.is_live() {
+            return Ok(());
+        }
+        self.refresh_rules()?;
+        // Nothing below an ignore file is sent while that is being fetched.
+        let has_rules = !self.misses_rules();
+        self.search_gaps_of(|rest| has_rules && rest.pinning == Pinning::Unvouched)?;
+        self.check_pins_soon();
+        if self.sightings.ignoring.gaps.has_unvouched() {
+            return Ok(());
+        }
+        // A damaged file is replaced also if nothing is pinned.
+        self.sightings.ignoring.pins.mark_unsaved();
+        self.save_pins();
+        if !self.sightings.ignoring.pins.is_unsaved() {
+            self.sightings.ignoring.loss = None;
+            self.lifecycle.index_changed = true;
+            self.drop_meta(LOSS_ROW)?;
+        }
+        Ok(())
+    }
+
+    /// Judges an entry of the directory with the row `parent`. In doubt it is withheld.
+    pub(super) fn suspicion_of(
+        &self,
+        parent: Option<LocalId>,
+        path: &RelPath,
+        kind: Kind,
+    ) -> Result<Suspicion, Fatal> {
+        let (Some(loss), Some((above, name))) = (self.sightings.ignoring.loss, path.split()) else {
+            return Ok(Suspicion::None);
+        };
+        let is_directory = kind == Kind::Directory;
+        if !self.protects_ignored()
+            || is_own(path)
+            || self.sightings.ignoring.here.certainly_by(path, is_directory).is_some()
+            // This host's changes there are set aside, and never sent.
+            || self.writers.fence_at(path, Reach::Entry).is_some()
+        {
+            return Ok(Suspicion::Ignored);
+        }
+        let is_logged = self.index.resolve(path)?.is_some();
+        let may_have_had_pin = match self.unignoring(path, is_directory) {
+            Unignoring::Always => false,
+            // Otherwise it is taken for an edit, and becomes a conflict copy.
+            Unignoring::Edit => !is_logged,
+            Unignoring::Never => !(is_logged && is_directory),
+        };
+        let has_row = parent.map_or(Ok(None), |id| self.row_at(id, &name))?.is_some();
+        if !may_have_had_pin || has_row || kind == Kind::Special || is_ignore_file(&name) {
+            return Ok(Suspicion::None);
+        }
+        if !self.has_lost_all_pins(loss.lost) && !self.may_have_had_rule(path, is_directory)? {
+            return Ok(Suspicion::None);
+        }
+        let found = Found::from(self.disk.folder.dir(&above))
+            .and_then(|dir| dir.look(&name).map(|stat| (dir, stat)));
+        let is_withheld = match found {
+            Found::Present((dir, stat)) => {
+                let is_mount_point = stat.dev != self.disk.folder.identity().dev;
+                !is_mount_point
+                    && loss.may_predate(&stat, wall_time(&self.disk.folder))
+                    && !dir.database_beside(&name).surely_exists()
+                    && !self.is_or_has_known_inode((&dir, &name), &stat)?
+                    && !self.is_version_of_log((&dir, &name), path, &stat)?
+            }
+            // It may have moved on, and be found again.
+            Found::Absent | Found::Unknown(_) => true,
+        };
+        Ok(if is_withheld { Suspicion::Withheld } else { Suspicion::None })
+    }
+
+    fn has_lost_all_pins(&self, lost: Lost) -> bool {
+        match lost {
+            Lost::Pins => true,
+            Lost::Rows => false,
+            Lost::StateOf(number) => !self.index.members().members.iter().any(|member| {
+                member.id.get() == number && member.id != self.me && member.name != self.name
+            }),
+        }
+    }
+
+    /// Whether a rule may have covered a path: at a former place of its directory, or in a former ignore file.
+    fn may_have_had_rule(&self, path: &RelPath, is_directory: bool) -> Result<bool, Fatal> {
+        let Some((parent, name)) = path.split() else { return Ok(false) };
+        let mut files = self.sightings.ignoring.files.values();
+        let mut may_have_left_rule =
+            files.any(|file| file.rules.names_in_subdirectory(&name, is_directory));
+        let mut has_moved = false;
+        for above in std::iter::successors(Some(parent), |it| Some(it.split()?.0)) {
+            let id = self.index.resolve(&above)?;
+            let record = id.map_or(Ok(None), |id| self.index.record(id))?;
+            has_moved |= !above.is_root()
+                && id.zip(record).is_none_or(|(id, record)| record.named > id.index);
+            for rules in self.former_rules_in(&above)? {
+                may_have_left_rule |= rules.names_in_subdirectory(&name, is_directory);
+                let alone = Ignored::new([(above.clone(), Arc::new(rules))].into());
+                if alone.by(path, is_directory).is_some() {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(has_moved && may_have_left_rule)
+    }
+
+    /// The former ignore files of a directory, as far as this host has them.
+    fn former_rules_in(&self, directory: &RelPath) -> Result<Vec<Rules>, Fatal> {
+        let file = directory.join(&Name::made(IGNORE_FILE.to_owned()));
+        let rows = self.index.newest_history(&HistoryFilter::Path(&file), VERSIONS_MAX)?;
+        let texts = rows.iter().filter_map(|row| match row.body {
+            Body::File { content, .. } => self.kept_rule_bytes(content),
+            Body::Directory | Body::Symlink { .. } => None,
+        });
+        Ok(texts.map(|text| Rules::parse(&text)).collect())
+    }
+
+    /// Whether an entry, or one below it, has a row. It was moved there, and a pin would make that a deletion.
+    fn is_or_has_known_inode(&self, at: (&Dir, &Name), stat: &Stat) -> Result<bool, Fatal> {
+        let row = self.tables()?.of_inode(stat.ino)?;
+        if row.map_or(Ok(None), |id| self.seen_stat(id))?.is_some_and(|it| it.same_inode(stat)) {
+            return Ok(true);
+        }
+        // An adoption deletes nothing.
+        if stat.kind != Kind::Directory || self.lifecycle.adoption.is_some() {
+            return Ok(false);
+        }
+        let listed =
+            Found::from(at.0.open_dir(at.1)).and_then(|dir| dir.names().map(|it| (dir, it)));
+        let Found::Present((dir, names)) = listed else { return Ok(listed.may_exist()) };
+        for name in names {
+            let is_known = match dir.look(&name) {
+                Found::Present(stat) => self.is_or_has_known_inode((&dir, &name), &stat)?,
+                found => found.may_exist(),
+            };
+            if is_known {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether an entry of a folder that is being adopted is one that the log has or had at this path. The adoption
+    /// brings it up to date.
+    fn is_version_of_log(
+        &self,
+        (dir, name): (&Dir, &Name),
+        path: &RelPath,
+        stat: &Stat,
+    ) -> Result<bool, Fatal> {
+        if !self.adopts_former() {
+            return Ok(false);
+        }
+        let current = self.index.resolve(path)?.map_or(Ok(None), |id| self.index.record(id))?;
+        let ended = self.index.ended_at(path)?;
+        // It left the cluster by a rule, and each host has kept its own.
+        let was_untracked =
+            ended.first().is_some_and(|it| it.more.note == Some(ChangeNote::Untracked));
+        if was_untracked && current.is_none() {
+            return Ok(false);
+        }
+        let kept = self.index.newest_history(&HistoryFilter::Path(path), VERSIONS_MAX)?;
+        let mut versions = (current.into_iter().map(|it| (it.body, it.attributes.mtime)))
+            .chain(
+                ended
+                    .into_iter()
+                    .filter_map(|it| it.before)
+                    .map(|it| (it.body, it.attributes.mtime)),
+            )
+            .chain(kept.into_iter().map(|it| (it.body, it.attributes.mtime)));
+        let read = match stat.kind {
+            Kind::Directory if self.index.has_history_below(path)? => return Ok(true),
+            Kind::Directory => Found::Present(Body::Directory),
+            Kind::Symlink => {
+                Found::from(dir.read_link(name)).map(|(_, target)| Body::Symlink { target })
+            }
+            // Reading it would hold up the engine.
+            _ if stat.size > INLINE_BYTES_MAX => {
+                let has_size = |body| matches!(body, Body::File { size, .. } if size == stat.size);
+                return Ok(versions.any(|(body, mtime)| has_size(body) && mtime == stat.mtime));
+            }
+            _ => Found::from(dir.read_small(name, INLINE_BYTES_MAX)).map(|(stat, bytes)| {
+                Body::File { size: stat.size, content: ContentId::of(&bytes.unwrap_or_default()) }
+            }),
+        };
+        Ok(read.is_surely(|own| versions.any(|(body, _)| body == *own)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::folder::Folder;
+
+    proptest! {
+        #[test]
+        fn only_a_birth_between_the_loss_and_now_makes_an_entry_new(
+            [born, written, since, now] in prop::array::uniform4(0..12_i64),
+        ) {
+            let home = tempfile::tempdir().unwrap();
+            let time = |secs| Time { secs, nanos: 0 };
+            let stat = *Folder::open(home.path()).unwrap().identity();
+            let stat = Stat { btime: time(born), ctime: time(written), ..stat };
+            let loss = PinLoss { lost: Lost::Pins, since: time(since) };
+            let is_new = (since.max(1)..=now + 1).contains(&born);
+            prop_assert_eq!(loss.may_predate(&stat, time(now)), !is_new);
+        }
+    }
+}

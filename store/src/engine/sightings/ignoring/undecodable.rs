@@ -1,0 +1,74 @@
+//! Keeps the new files on this host that lie below an ignore file which cannot be decoded.
+//!
+//! Such a file has no rules, so the files that the cluster has go on being replicated. Directories are sent too: one of
+//! those files may have been moved into them.
+
+use crate::alarm::Alarm;
+use crate::engine::fatal::Fatal;
+use crate::engine::sightings::ignoring::ignore_state::is_directory;
+use crate::engine::sightings::left_out::LeftOut;
+use crate::engine::state::Engine;
+use crate::ignored::{IGNORE_FILE, Ignored, is_ignore_file};
+use crate::name::RelPath;
+use crate::placed::{LocalId, Placed};
+use crate::problem_kind::ProblemKind;
+
+/// Whether a row is a file that the log never had, and that a rule could keep out of it.
+pub(super) fn is_new_file(row: &Placed) -> bool {
+    row.base.is_none() && !is_directory(row) && !is_ignore_file(&row.name)
+}
+
+impl Engine {
+    /// Leaves out a row if it is such a file, and returns whether it is.
+    pub(in crate::engine) fn withholds_new(
+        &mut self,
+        id: LocalId,
+        row: &Placed,
+    ) -> Result<bool, Fatal> {
+        if !is_new_file(row) || !self.sightings.ignoring.has_undecodable() {
+            return Ok(false);
+        }
+        let Some(path) = self.path_of_row(id)? else { return Ok(false) };
+        if self.ignore_rules_here()?.undecodable_above(&path).is_none() {
+            return Ok(false);
+        }
+        self.cancel_offer(id);
+        self.leave_out(id, LeftOut::UndecodableRules)?;
+        Ok(true)
+    }
+
+    /// Whether such an ignore file is above a path: one in force, one on its way, or one of these `further` rules.
+    pub(in crate::engine) fn has_undecodable_rules(
+        &mut self,
+        path: &RelPath,
+        further: &Ignored,
+    ) -> Result<bool, Fatal> {
+        let (here, to_come) = (self.ignore_rules_here()?, self.rules_to_come()?);
+        Ok([&*here, &to_come, further].iter().any(|it| it.undecodable_above(path).is_some()))
+    }
+
+    /// Compares the files that were left out again, after the rules have changed.
+    pub(super) fn review_withheld(&mut self) -> Result<(), Fatal> {
+        let all =
+            self.sightings.left_out.iter().filter(|(_, why)| **why == LeftOut::UndecodableRules);
+        for path in all.map(|(path, _)| path.clone()).collect::<Vec<_>>() {
+            self.sightings.left_out.remove(&path);
+            if let Some(id) = self.resolve_local(&path)? {
+                self.settle(id)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The problem of such ignore files. Any user of the host may read alarms, so it has no names.
+    pub(in crate::engine) fn undecodable_alarm(&self) -> Option<Alarm> {
+        self.sightings.ignoring.has_undecodable().then(|| {
+            let text = format!(
+                "a {IGNORE_FILE} file cannot be decoded, so the new files below its directory stay on {}: save it \
+                 as UTF-8. `pickbox status` there names it in its `ignore` lines",
+                self.name
+            );
+            Alarm::new(ProblemKind::IgnoreUndecodable, text)
+        })
+    }
+}
