@@ -293,6 +293,7 @@ impl World {
                 let decide = self.random.pick(&decisions).unwrap_or(Query::Approve);
                 self.ask(at, decide(HoldChoice::All))?;
             }
+            settled &= !self.release_withheld(at, &status.ignoring)?;
             let host = &self.hosts[at];
             settled &= status.forgetting.done_index >= self.log.state().last_forget().get();
             if status.blocked > 0 {
@@ -309,6 +310,23 @@ impl World {
             settled &= host.next == self.log.len();
         }
         Ok(settled)
+    }
+
+    /// An admin releases the files that a host withholds after a rejoin, unless a rule has covered them. Returns whether
+    /// there were any.
+    fn release_withheld(&mut self, at: usize, ignoring: &[String]) -> Result<bool, String> {
+        let mut has_released = false;
+        for line in ignoring {
+            if let Some((path, _)) = line.split_once(": stays on this host, because it may have")
+                && !lock(&self.written).ignored.covers(path)
+                && let Some(pattern) = RelPath::new(path).ok().as_ref().and_then(Pattern::of_path)
+            {
+                let always = vec![Assignment::Unignore(Unignoring::Always)];
+                self.ask(at, Query::ChangeRules(RuleChange::Set(pattern, always)))?;
+                has_released = true;
+            }
+        }
+        Ok(has_released)
     }
 
     /// A user deletes the ignore files that the status reports as too long. A file may grow while a client renames it.
