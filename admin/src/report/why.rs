@@ -182,6 +182,7 @@ fn held_overwrite(id: &str) -> String {
 
 const STAYS_IGNORED: &str = "That rule was lost, or a directory above was moved, but it stays ignored on this \
     host. `pickbox status` says how to replicate it.";
+const UNKNOWN_RULE: &str = "It is not replicated, because this host does not know whether";
 
 /// One sentence or two.
 fn reason(reason: &Reason) -> String {
@@ -213,11 +214,7 @@ fn reason(reason: &Reason) -> String {
         Reason::Weighed => "It was deleted, and awaits the mass-deletion check.".to_owned(),
         Reason::Held(id) => held_deletion(id),
         Reason::HeldOverwrite(id) => held_overwrite(id),
-        Reason::Ignored { file, line: 0, .. } => {
-            format!(
-                "It is not replicated, because this host does not know whether {file} ignores it."
-            )
-        }
+        Reason::Ignored { file, line: 0, .. } => format!("{UNKNOWN_RULE} {file} ignores it."),
         Reason::Ignored { file, line, pattern } => {
             format!("It is ignored because of line {line} of {file} ({}).", inert(pattern))
         }

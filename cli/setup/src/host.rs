@@ -183,12 +183,12 @@ impl Host<'_> {
             (Vec::new(), self.open(path.ancestors().nth(missing.len()).unwrap_or(path))?);
         for one in missing.into_iter().rev() {
             let mode = if one == path { mode } else { PUBLIC_DIRECTORY };
-            let (made, is_new) = at.make(one.file_name().unwrap_or_default(), mode)?;
+            let (directory, is_new) = at.make(one.file_name().unwrap_or_default(), mode)?;
             new.extend(is_new.then(|| Former::NoDirectory(one.to_owned())));
             if is_new && one == path && owner != ROOT {
-                owner.take(&made)?;
+                owner.take(&directory)?;
             }
-            at = made;
+            at = directory;
         }
         Ok(new)
     }

@@ -200,18 +200,18 @@ impl Directory {
             Err(Errno::EXIST) => return Ok((self.child(name)?, false)),
             other => other?,
         }
-        let made = self.child(name)?;
+        let directory = self.child(name)?;
         // Another directory can have got the name since. Only an empty one may be opened up or given away.
-        let is_new = made.names()?.is_empty();
+        let is_new = directory.names()?.is_empty();
         if is_new {
             // Some file systems have fixed modes, and refuse to set even those.
-            match made.set_mode(mode) {
+            match directory.set_mode(mode) {
                 Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
                 other => other?,
             }
             self.sync()?;
         }
-        Ok((made, is_new))
+        Ok((directory, is_new))
     }
 
     /// Creates a file for writing, with this mode less the umask.

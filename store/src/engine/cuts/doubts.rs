@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::directory::CutDirectory;
 use super::draft::DraftEntry;
 use super::service::ServiceCuts;
 use crate::content_id::ContentId;
@@ -42,7 +43,7 @@ impl Engine {
     pub(super) fn mark_doubts(&mut self, service: &mut ServiceCuts) -> Result<(), Fatal> {
         let Some(attempt) = &service.attempt else { return Ok(()) };
         let is_flush =
-            self.cuts.directories.get(&service.directory).is_some_and(|it| it.is_urgent());
+            self.cuts.directories.get(&service.directory).is_some_and(CutDirectory::is_urgent);
         let occasion = match (attempt.is_paused, attempt.rounds) {
             (true, _) => Occasion::Pause,
             (false, 0) if service.has_ended() => Occasion::End,

@@ -65,6 +65,7 @@ struct Doubt {
 
 /// Direct writes that may still be queued.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_field_names, reason = "names carry their unit")]
 struct Queue {
     /// They were submitted no later than this.
     since_ms: u64,

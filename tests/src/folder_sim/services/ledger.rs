@@ -84,8 +84,8 @@ impl Ledger {
         let troubles = world.service_record().into_iter().flat_map(|it| &it.hosts);
         let left = troubles.filter(|(_, trouble)| **trouble == Some(HostTrouble::LeftBehind));
         // On the last writer, that is the report of a stale cut.
-        let stale = world.service_record().and_then(|it| Some(&it.stale_turn()?.node));
-        self.reported.extend(left.map(|(node, _)| node).filter(|it| Some(*it) != stale).cloned());
+        let writer = world.service_record().and_then(|it| Some(&it.stale_turn()?.node));
+        self.reported.extend(left.map(|(node, _)| node).filter(|it| Some(*it) != writer).cloned());
         if self.is_taken_over {
             return;
         }

@@ -81,13 +81,11 @@ impl Gaps {
 
 impl Engine {
     pub(super) fn load_gaps(&mut self) -> Result<(), Fatal> {
-        match state_file::load(&self.disk.state.dir()?, GAPS_FILE) {
-            Ok(Some(all)) => self.sightings.ignoring.gaps.all = all,
-            Ok(None) | Err(_) => {
-                log::error!("event=pins_damaged file={GAPS_FILE}");
-                self.note_pin_loss(Lost::Pins)?;
-            }
-        }
+        let Ok(Some(all)) = state_file::load(&self.disk.state.dir()?, GAPS_FILE) else {
+            log::error!("event=pins_damaged file={GAPS_FILE}");
+            return self.note_pin_loss(Lost::Pins);
+        };
+        self.sightings.ignoring.gaps.all = all;
         Ok(())
     }
 
