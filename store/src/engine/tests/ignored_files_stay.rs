@@ -210,6 +210,24 @@ fn exchanged_directories_leave_their_ignored_files_at_their_paths() {
 }
 
 /// `cp -a site new` makes copies that no rule matches. They are replicated, and then come to the ignored paths.
+/// Source: the simulated folder. The daemon finds the successor at the old path before it finds the directory itself.
+#[test]
+fn a_directory_is_not_judged_by_the_former_path_of_the_one_that_took_its_path() {
+    let mut fleet = pair();
+    run(&mut fleet, Pace::StepByStep, &["put x/page", "put y/page"]);
+    share(&mut fleet, 0, TOP_RULES, "/x/*.log\n");
+    let host = &fleet.hosts[0];
+    fs::rename(host.path("y"), host.path("z")).unwrap();
+    fs::rename(host.path("x"), host.path("y")).unwrap();
+    host.write("z/new.log", "no rule has ever matched it");
+    for path in ["y", "z"] {
+        let look = fleet.see_moved(0, &rel(path)).unwrap();
+        fleet.tell(0, look);
+    }
+    fleet.converge();
+    assert!(is_in_log(&mut fleet, "z/new.log"));
+}
+
 #[test]
 fn a_replicated_copy_does_not_take_the_place_of_an_ignored_file() {
     let mut fleet = site((TOP_RULES, "/site/config/key\n/site/data/\n"));

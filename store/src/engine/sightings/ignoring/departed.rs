@@ -53,8 +53,9 @@ impl From<StoredPath> for FormerPath {
 pub(super) struct Departures {
     /// Directories that have not been searched since they left.
     departed: BTreeMap<DirectoryKey, FormerPath>,
-    /// Moves with their targets and times, the oldest first. A subdirectory may have left before the search came.
-    recent: VecDeque<(FormerPath, RelPath, u64)>,
+    /// Moved directories with their origins, targets and times, the oldest first. A subdirectory may have left before the
+    /// search came.
+    recent: VecDeque<(DirectoryKey, FormerPath, RelPath, u64)>,
     /// The directory that the former run moved last, before it could search it.
     pub(super) interrupted: Option<(DirectoryKey, RelPath)>,
 }
@@ -88,18 +89,20 @@ impl Departures {
         self.recent.retain(|(.., at_ms)| now_ms < at_ms + RECENT_MS);
     }
 
-    pub(super) fn moved(&mut self, from: FormerPath, to: RelPath, now_ms: u64) {
+    pub(super) fn moved(&mut self, key: DirectoryKey, from: FormerPath, to: RelPath, now_ms: u64) {
         if self.recent.len() >= RECENT_MAX {
             self.recent.pop_front();
         }
-        self.recent.push_back((from, to, now_ms));
+        self.recent.push_back((key, from, to, now_ms));
     }
 
     /// The last path of a directory, and those that it had before the directories above it moved.
-    pub(super) fn paths_before(&self, last: FormerPath) -> Vec<FormerPath> {
+    pub(super) fn paths_before(&self, key: DirectoryKey, last: FormerPath) -> Vec<FormerPath> {
         let mut paths = vec![last];
-        for (from, to, _) in self.recent.iter().rev() {
-            let earlier = paths.iter().rev().find_map(|at| at.path.rebased(to, &from.path));
+        for (moved, from, to, _) in self.recent.iter().rev() {
+            // Another directory that took its very path has brought its own past along.
+            let mut carried = paths.iter().rev().filter(|at| *moved == key || at.path != *to);
+            let earlier = carried.find_map(|at| at.path.rebased(to, &from.path));
             let earlier = earlier.filter(|_| paths.len() < FORMER_PATHS_MAX);
             paths.extend(earlier.map(|path| FormerPath { path, rules: from.rules.clone() }));
         }

@@ -179,10 +179,10 @@ impl Engine {
         if has_scanned {
             departures.expire(now_ms);
         }
-        let mut from = departures.paths_before(former.clone());
+        let mut from = departures.paths_before(key, former.clone());
         from.retain(|former| former.rules.by(&former.path, true).is_none());
         if let Some(to) = to.as_ref().filter(|_| pinning == Pinning::All) {
-            departures.moved(former.clone(), to.clone(), now_ms);
+            departures.moved(key, former.clone(), to.clone(), now_ms);
         }
         let whole = Unsearched {
             top: key,
