@@ -287,6 +287,9 @@ fn the_number_of_an_account_that_has_just_gone_is_not_sent_as_an_acl_entry() {
         service.set_accounts(&[ROOT, ("alice", 3000)]);
         fleet.pass(1, 100);
         assert_eq!(fleet.rights(1, "plain").0, [(3000, 6)]);
+        // This empties the cache, and only the name is looked up again.
+        service.set_accounts(&[ROOT, ("alice", 3000)]);
+        fleet.pass(1, 100);
         service.set_accounts_silently(later);
         fleet.converge();
         assert_eq!(fleet.hosts[0].read("plain"), "not reported yet");
