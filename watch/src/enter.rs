@@ -49,10 +49,12 @@ impl Watcher {
     }
 
     /// Queues a directory that is new or must be checked; it is entered before the next step of a
-    /// walk.
+    /// walk. An equal job that has not begun stands for this one, or each flush would wait for all repetitions.
     pub(crate) fn push_fresh(&mut self, key: Key, why: EnterReason) {
-        self.tree.hold(key.dir);
-        self.fresh.push(Job::new(Some(key), why));
+        if self.unbegun.insert((key.clone(), why)) {
+            self.tree.hold(key.dir);
+            self.fresh.push(Job::new(Some(key), why));
+        }
     }
 
     /// Enters and lists some new directories. Returns whether there was work.
@@ -96,6 +98,9 @@ impl Watcher {
     }
 
     fn step_job(&mut self, job: Job, lane: &mut Lane, now: Instant) {
+        if let Some(key) = &job.at {
+            self.unbegun.remove(&(key.clone(), job.why));
+        }
         let done = match self.enter(&job, lane, now) {
             Entered::Listing(current) => {
                 lane.current = Some(current);

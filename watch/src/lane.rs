@@ -22,7 +22,7 @@ pub(crate) fn retry_pause(tries: u32) -> Duration {
 }
 
 /// Why a directory is entered, which decides what happens with its entries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum EnterReason {
     /// It is new: its files are read, since the events of their writers may be lost.
     Appeared,

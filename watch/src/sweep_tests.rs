@@ -32,6 +32,21 @@ fn write_silently(rig: &mut Rig, path: &str, text: &str) {
     file.write_all(text.as_bytes()).unwrap();
 }
 
+/// Source: the simulated folder, in which one directory was listed 211 times.
+#[test]
+fn a_directory_that_appears_again_and_again_is_queued_once() {
+    let mut rig = Rig::new();
+    for _ in 0..20 {
+        rig.mkdir("new");
+        fs::remove_dir(rig.at("new")).unwrap();
+    }
+    rig.mkdir("new");
+    rig.write("new/file", "text");
+    rig.watcher.drain(rig.now).unwrap();
+    assert_eq!(rig.watcher.fresh.len(), 1);
+    assert_eq!(rig.seen(1000)["new/file"], "text");
+}
+
 /// Source: trap T7, fault 59. The full scan finds changes without an event within its interval.
 #[test]
 fn the_full_scan_finds_what_raised_no_event() {

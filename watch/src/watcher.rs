@@ -16,7 +16,7 @@ use pickbox_types::zones::Zones;
 use crate::cuts::CutDirectories;
 use crate::dirty::{Marks, NameEvent, Noted};
 use crate::hot::{HotPolicy, HotRules};
-use crate::lane::Lane;
+use crate::lane::{EnterReason, Lane};
 use crate::limits::{self, WatchBudget};
 use crate::linked::Linked;
 use crate::lone_deletion::LoneDeletion;
@@ -177,6 +177,8 @@ pub(crate) struct Watcher {
     pub(crate) old_paths: OldPaths,
     /// New directories, to be watched and listed at once.
     pub(crate) fresh: Lane,
+    /// Those of its jobs that have not begun.
+    pub(crate) unbegun: BTreeSet<(Key, EnterReason)>,
     /// New directories whose watch is missing, or may be younger than an unread event.
     pub(crate) newly_watched: Vec<RelPath>,
     pub(crate) walks: Walks,
@@ -235,6 +237,7 @@ impl Watcher {
             moves: Moves::default(),
             old_paths: OldPaths::default(),
             fresh: Lane::default(),
+            unbegun: BTreeSet::new(),
             newly_watched: Vec::new(),
             walks: Walks::new(options.scan_every, now),
             unwatched: BTreeSet::new(),
