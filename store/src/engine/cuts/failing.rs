@@ -35,10 +35,13 @@ impl Engine {
             if service.trouble.as_ref().is_none_or(|it| it.kind != kind) {
                 log::warn!("event=cuts_stalled directory=\"{directory}\" reason={kind:?}");
             }
-            // Nothing limits the pause of a service that has ended, so its flush is worth further attempts.
-            if (kind == CutTrouble::Unreadable || !service.has_ended())
-                && let Some(directory) = self.cuts.directory_of(&directory)
-            {
+            let is_in_vain = match kind {
+                // Without a file it was the log that refused, and the next attempt compares everything again.
+                CutTrouble::Unreadable => !trouble.files.is_empty(),
+                // Nothing limits the pause of a service that has ended.
+                _ => !service.has_ended(),
+            };
+            if is_in_vain && let Some(directory) = self.cuts.directory_of(&directory) {
                 directory.refuse_flushes(covers, kind);
             }
         }

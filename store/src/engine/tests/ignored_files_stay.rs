@@ -209,7 +209,6 @@ fn exchanged_directories_leave_their_ignored_files_at_their_paths() {
     }
 }
 
-/// `cp -a site new` makes copies that no rule matches. They are replicated, and then come to the ignored paths.
 /// Source: the simulated folder. The daemon finds the successor at the old path before it finds the directory itself.
 #[test]
 fn a_directory_is_not_judged_by_the_former_path_of_the_one_that_took_its_path() {
@@ -228,6 +227,7 @@ fn a_directory_is_not_judged_by_the_former_path_of_the_one_that_took_its_path() 
     assert!(is_in_log(&mut fleet, "z/new.log"));
 }
 
+/// `cp -a site new` makes copies that no rule matches. They are replicated, and then come to the ignored paths.
 #[test]
 fn a_replicated_copy_does_not_take_the_place_of_an_ignored_file() {
     let mut fleet = site((TOP_RULES, "/site/config/key\n/site/data/\n"));
