@@ -129,10 +129,10 @@ mod tests {
         assert!((0..SEEDS_FOR_ALL).filter(|seed| has_feature(*seed, "Snapshots")).any(has_spares));
     }
 
-    /// In this seed, cuts begin again on a paused node that has unsent new files, and its daemon restarts before the first cut.
+    /// In this seed, cuts begin on a paused node that has unsent new files, and its daemon restarts before the first cut.
     #[test]
     fn the_first_cut_after_a_restart_has_the_files_that_were_never_sent() {
-        let options = Options { seed: 227_000_153, steps: 10 };
+        let options = Options { seed: 271_000_159, steps: 10 };
         let report = run(options).unwrap_or_else(|failure| panic!("{failure}"));
         assert!(
             report.tally.of("cuts: they begin beside unsent files, and the daemon restarts") > 0,

@@ -8,7 +8,7 @@ use pickbox_store::cuts::STALE_CUT_MS;
 use pickbox_store::files::FileQuery;
 use pickbox_store::past::PastQuery;
 use pickbox_store::requests::{Query, Scope};
-use pickbox_store::services::{ServiceAction, ServiceRecord};
+use pickbox_store::services::{ServiceAction, ServiceChange, ServiceRecord};
 use pickbox_store::snapshots::SnapshotChange;
 use pickbox_supervisor::machine::{Time, WRITER_PATIENCE};
 
@@ -146,7 +146,8 @@ impl Site<'_> {
         if self.program.is_some() {
             return Err("a standby has taken over on a stale cut".to_owned());
         }
-        self.order(ServiceAction::Start)?;
+        let start = ServiceChange { directory: directory(), action: ServiceAction::Start };
+        self.world.ask((at + 1) % self.managers.len(), Query::ChangeService(start))?;
         self.expect("the admin starts the service", RECOVERY, |it| it.program.is_some())?;
         self.world.report.tally.note(STALE);
         self.recover()
