@@ -125,6 +125,8 @@ pub(crate) struct Mark {
     puzzle_count: u32,
     /// Whether it was examined and put back.
     deferred: bool,
+    /// Whether it has lost its place in the order, since it or a directory above it was not where it should be.
+    is_displaced: bool,
     /// The last snapshot that was reported while the file was open.
     handed: Option<Handed>,
     /// For a file in a new directory: when it came there, since no event says so. `None` once it
@@ -251,6 +253,8 @@ pub(crate) struct Marks {
     went_last: Option<Instant>,
     /// Files found in new directories, the oldest first.
     found: ZonedQueue<(Time, u64)>,
+    /// The marks that have lost their place in the order.
+    displaced: ZonedQueue<u64>,
     /// Deletions that were released together and are not all examined yet.
     burst: BTreeSet<u64>,
     /// The marks that a flush waits for: all except files that stay open for writing.
@@ -455,6 +459,7 @@ impl Marks {
             probe_count: 0,
             puzzle_count: 0,
             deferred: false,
+            is_displaced: false,
             handed: None,
             found: None,
             former: None,
@@ -504,6 +509,7 @@ impl Marks {
                 mark.hint = Hint::WENT.with(mark.hint.only(Hint::ASKED.with(CHANGED)));
                 (mark.created, mark.unclosed, mark.handed) = (None, None, None);
                 mark.forget_writer();
+                mark.is_displaced = false;
                 mark.wait = self.gather_deletion(order, now);
             }
             NameEvent::Attributes => mark.hint = mark.hint.with(Hint::ATTRIBUTES),
@@ -577,7 +583,7 @@ impl Marks {
         let pause = PROBE_WAIT.saturating_mul(1 << exponent).min(PROBE_WAIT_MAX);
         mark.probe_count += 1;
         // The file was found, so it no longer waits for an explaining event.
-        (mark.awaits_check, mark.puzzle_count) = (false, 0);
+        (mark.awaits_check, mark.is_displaced, mark.puzzle_count) = (false, false, 0);
         let busy_since = *mark.busy_since.get_or_insert(now);
         let since = *mark.unread_since.get_or_insert(now);
         mark.stays_open |= now >= busy_since + OPEN_MOMENT || now >= since + PROBE_WAIT_MAX;
@@ -604,9 +610,24 @@ impl Marks {
         }
         mark.wait = Wait::Until(now + retry_pause(mark.puzzle_count), mark.id);
         mark.puzzle_count += 1;
-        mark.deferred = true;
+        (mark.deferred, mark.is_displaced) = (true, true);
         self.put(mark);
         None
+    }
+
+    /// Puts back a mark below a directory that waits for an explaining event.
+    pub(crate) fn put_behind(&mut self, mark: Mark, not_before: Option<Instant>) {
+        self.put_back(Mark { is_displaced: true, ..mark }, not_before);
+    }
+
+    /// Puts back the mark of a link that waits for others. No other link waits for it in turn.
+    pub(crate) fn put_back_link(&mut self, mark: Mark, not_before: Option<Instant>) {
+        self.put_back(Mark { is_displaced: false, ..mark }, not_before);
+    }
+
+    /// Whether a mark has lost its place in the order.
+    pub(crate) fn has_displaced(&self, zone: Zone) -> bool {
+        self.displaced.first(zone).is_some()
     }
 
     /// Puts back the mark of a file after a snapshot: it is checked until it is closed.
@@ -785,6 +806,9 @@ impl Marks {
         let mark = self.by_id.remove(&id)?;
         self.by_key.remove(&mark.key);
         self.owed.remove(&id);
+        if mark.is_displaced {
+            self.displaced.remove(mark.zone, id);
+        }
         if let Some(time) = mark.found {
             self.found.remove(mark.zone, (time, id));
         }
@@ -805,6 +829,9 @@ impl Marks {
         }
         if let Some(time) = mark.found.filter(|_| !mark.deferred) {
             self.found.insert(mark.zone, (time, mark.id));
+        }
+        if mark.is_displaced {
+            self.displaced.insert(mark.zone, mark.id);
         }
         self.by_key.insert(mark.key.clone(), mark.id);
         self.by_id.insert(mark.id, mark);

@@ -103,3 +103,40 @@ fn a_ref_comes_after_the_objects_of_all_new_directories() {
     let at = reports.iter().position(|it| it.ends_with(": ref")).unwrap();
     assert_eq!(reports[..at].iter().filter(|it| it.ends_with(": object")).count(), 600);
 }
+
+/// The rename comes at each step of the watcher's work on the release, and before it has read the events for it.
+#[test]
+fn a_link_comes_after_a_release_that_is_renamed_while_it_is_examined() {
+    for steps_before in 0..8 {
+        for steps_unaware in 1..8 {
+            let mut rig = Rig::new();
+            rig.mkdir("next");
+            if steps_unaware % 2 == 0 {
+                rig.pass(0);
+            }
+            rig.mkdir("next/pages");
+            for name in ["next/a", "next/b", "next/pages/c", "next/pages/d"] {
+                rig.write(name, "page");
+            }
+            let step = |rig: &mut Rig| {
+                rig.watcher.step_fresh(2, rig.now);
+                rig.watcher.hand_on(rig.now);
+            };
+            rig.watcher.drain(rig.now).unwrap();
+            (0..steps_before).for_each(|_| step(&mut rig));
+            fs::rename(rig.at("next"), rig.at("r2")).unwrap();
+            (0..steps_unaware).for_each(|_| step(&mut rig));
+            std::os::unix::fs::symlink("r2", rig.at("link")).unwrap();
+            fs::rename(rig.at("link"), rig.at("current")).unwrap();
+
+            let all: Vec<_> = (0..300).flat_map(|_| reports(&mut rig, 1)).collect();
+            let at = all.iter().position(|it| it.starts_with("current: ")).unwrap();
+            for name in ["a", "b", "c", "d"] {
+                assert!(
+                    all[..at].iter().any(|it| it.ends_with(&format!("/{name}: page"))),
+                    "{name}, after {steps_before} and {steps_unaware} steps: {all:?}"
+                );
+            }
+        }
+    }
+}

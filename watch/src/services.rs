@@ -96,9 +96,9 @@ impl Watcher {
         self.path_of(key).is_some_and(|path| path.overlaps(directory))
     }
 
-    /// Whether new directories of a zone are being listed.
-    pub(crate) fn is_listing(&self, zone: Zone) -> bool {
-        self.fresh.has_work()
+    /// Whether new directories of a zone are being listed, or wait for an event that says where they went.
+    pub(crate) fn has_unlisted(&self, zone: Zone) -> bool {
+        self.fresh.len() > 0
             && (!zone.is_service() || self.has_fresh_at(&self.zones.directory(zone)))
     }
 

@@ -48,7 +48,7 @@ impl Watcher {
         if let Some(until) = above.iter().find_map(|key| self.dirty.puzzled_until(key))
             && until > now
         {
-            self.dirty.put_back(mark, Some(until));
+            self.dirty.put_behind(mark, Some(until));
         } else if let Some(above) = self.take_first(&above, now) {
             self.dirty.put_back(mark, None);
             self.look_for(above, now);
@@ -230,7 +230,8 @@ impl Watcher {
         self.tell_found(mark.zone, stat.ctime, now);
         if stat.kind == Kind::Symlink && self.is_early_link(&mark, stat.ctime, now) {
             // New directories are listed between the looks, and other marks need not wait for that.
-            self.dirty.put_back(mark, self.fresh.has_work().then(|| now + LINK_PAUSE));
+            let pauses = self.fresh.len() > 0 || self.dirty.has_displaced(mark.zone);
+            self.dirty.put_back_link(mark, pauses.then(|| now + LINK_PAUSE));
             return None;
         }
         if let Some(objects) = self.objects_before(&mark, stat.ctime, now) {
@@ -346,7 +347,7 @@ impl Watcher {
             if self.tell_above(mark.key.dir, now) {
                 self.look_for(mark, now);
             } else {
-                self.dirty.put_back(mark, None);
+                self.dirty.put_behind(mark, None);
             }
         }
         self.tells_found = false;
@@ -361,14 +362,16 @@ impl Watcher {
             && self.has_unread(&mark.key, EventMask::MOVED_TO)
     }
 
-    /// Whether a user has made or switched a link at this time, and new directories may have older files that are not
-    /// reported yet. The link may lead to them: a release must be whole before it is served.
+    /// Whether a user has made or switched a link at this time, and new or renamed directories may have older files that
+    /// are not reported yet. The link may lead to them: a release must be whole before it is served.
     fn is_early_link(&self, mark: &Mark, changed: Time, now: Instant) -> bool {
         self.turn_of == Some(mark.id)
             && mark.hint.has(Hint::CREATED.with(Hint::MOVED_HERE))
             && !mark.hint.has(Hint::FRESH)
             && now < mark.first + DEFER_MAX
-            && (self.is_listing(mark.zone) || self.dirty.has_found(mark.zone, changed))
+            && (self.has_unlisted(mark.zone)
+                || self.dirty.has_found(mark.zone, changed)
+                || self.dirty.has_displaced(mark.zone))
     }
 
     fn unreadable(&mut self, mark: &Mark, place: Place, dir: &RelPath, errno: Errno, now: Instant) {
