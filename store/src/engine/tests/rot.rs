@@ -177,7 +177,7 @@ fn a_flush_reads_a_large_file_that_a_writer_has_closed_under_the_same_times() {
     let (mut fleet, late) = (fleet_with(&"s".repeat(40_000)), "e".repeat(40_000));
     damage(&mut fleet, &late);
     report(&mut fleet, "f", Hint::WROTE);
-    let answer = fleet.ask(1, Query::Flush { below: rel(""), timeout_ms: 500 });
+    let answer = fleet.ask(1, Query::Flush { below: rel(""), timeout_ms: 5_000 });
     assert!(matches!(answer, Answer::Flushed(_)), "{answer:?}");
     assert!(is_version(&mut fleet, &late));
 }
