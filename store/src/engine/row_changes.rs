@@ -183,6 +183,10 @@ impl Engine {
                 let gone = Placed { seen: None, base: None, hold: None, ..old.clone() };
                 let was = self.write_row(id, Some(&gone))?;
                 self.unplace(was);
+                if gone.parent == LocalId::QUARANTINE {
+                    // Its caller may have taken it for gone. Only the sweep ends it.
+                    self.pending.quarantine(id);
+                }
                 return Ok(());
             }
             let was = self.write_row(id, None)?;

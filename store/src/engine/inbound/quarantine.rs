@@ -176,6 +176,18 @@ impl Engine {
         Ok(())
     }
 
+    /// Whether a row below a directory is still to be proposed, or waits for the outcome of its proposal.
+    fn has_proposals_below(&self, id: LocalId) -> Result<bool, Fatal> {
+        let Some(rows) = self.rows().below(id, SWEPT_MAX)? else { return Ok(true) };
+        for below in rows {
+            let is_vacant = self.row(below)?.is_none_or(|row| row.state() == RowState::Vacant);
+            if !is_vacant || self.pending.is_in_flight(below) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Settles a row in quarantine as far as that is possible now.
     pub(in crate::engine) fn sweep_one(&mut self, id: LocalId, row: Placed) -> Result<(), Fatal> {
         if self.pending.is_in_flight(id) || self.pending.is_refused(id) || self.is_recovering() {
@@ -195,12 +207,11 @@ impl Engine {
             return self.drop_rows_from(id);
         }
         let (Some(seen), Some(stat)) = (&row.seen, now) else {
-            if !self.tables()?.children(id, None, 1)?.is_empty() {
-                // Rows below it are still to be proposed.
+            if self.has_proposals_below(id)? {
                 return Ok(());
             }
             self.pending.release(id);
-            return self.set_row(id, None);
+            return self.drop_rows_from(id);
         };
         if seen.stat.kind == Kind::Directory && !row.is_displaced() && !seen.stat.same_inode(&stat)
         {

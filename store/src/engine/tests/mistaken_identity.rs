@@ -5,7 +5,9 @@ use std::fs;
 use rustix::fs::{CWD, FileType, Mode};
 
 use super::fleet::{Fleet, rel, share};
+use crate::name::Name;
 use crate::observation::{Hint, Observation, Sighting};
+use crate::placed::{LocalId, Placed};
 
 /// One node makes a file of a directory while another puts something into it: both are kept, and nothing
 /// waits for the other for ever.
@@ -128,6 +130,24 @@ fn a_deleted_file_does_not_take_its_inode_number_back() {
         engine.set_row(id, Some(row)).unwrap();
     }
     assert_eq!(engine.tables().unwrap().of_inode(stat.ino).unwrap(), Some(younger));
+}
+
+/// Source: the simulated folder. A kill can leave a vacant row that no proposal names any more.
+#[test]
+fn a_vacant_row_keeps_no_deleted_row_in_quarantine() {
+    let mut fleet = Fleet::new(1);
+    let engine = fleet.hosts[0].engine();
+    let (top, below) = (engine.rows.new_id(), engine.rows.new_id());
+    for (id, parent) in [(top, LocalId::QUARANTINE), (below, top)] {
+        let row =
+            Placed { parent, name: Name::new("d").unwrap(), seen: None, base: None, hold: None };
+        engine.set_row(id, Some(&row)).unwrap();
+    }
+    engine.set_row(top, None).unwrap();
+    engine.check_nothing_is_forgotten().unwrap();
+    engine.sweep_quarantine().unwrap();
+    assert_eq!([top, below].map(|id| engine.row(id).unwrap()), [None, None]);
+    assert_eq!(engine.pending.reason(top), None);
 }
 
 /// The last row below it goes first, as when the same change deletes that file.
