@@ -228,6 +228,31 @@ fn a_directory_is_not_judged_by_the_former_path_of_the_one_that_took_its_path() 
 }
 
 /// `cp -a site new` makes copies that no rule matches. They are replicated, and then come to the ignored paths.
+/// The same order. One subdirectory has left the directory by then.
+#[test]
+fn a_directory_is_not_judged_by_the_ignore_file_of_the_one_that_took_its_path() {
+    for order in [["y", "w", "z"], ["y", "z", "w"]] {
+        let mut fleet = pair();
+        run(&mut fleet, Pace::StepByStep, &["put x/page", "put y/page", "put y/below/page"]);
+        share(&mut fleet, 0, "x/.pickboxignore", "*.log\n");
+        let host = &fleet.hosts[0];
+        for (from, to) in [("y/below", "w"), ("y", "z"), ("x", "y")] {
+            fs::rename(host.path(from), host.path(to)).unwrap();
+        }
+        let files = ["w/new.log", "z/new.log"];
+        for path in files {
+            host.write(path, "no rule has ever matched it");
+        }
+        for path in order {
+            let look = fleet.see_moved(0, &rel(path)).unwrap();
+            fleet.tell(0, look);
+        }
+        fleet.converge();
+        assert_eq!(files.map(|path| is_in_log(&mut fleet, path)), [true; 2], "{order:?}");
+    }
+}
+
+/// `cp -a site new` makes copies that no rule matches. They are replicated, and then come to the ignored paths.
 #[test]
 fn a_replicated_copy_does_not_take_the_place_of_an_ignored_file() {
     let mut fleet = site((TOP_RULES, "/site/config/key\n/site/data/\n"));

@@ -23,6 +23,14 @@ pub(super) const FORMER_PATHS_MAX: usize = 8;
 pub(super) struct FormerPath {
     pub(super) path: RelPath,
     pub(super) rules: Arc<Ignored>,
+    /// If another directory has taken this path, or one above it: the number of the first move that concerns only that one.
+    pub(super) succeeded_at: Option<u64>,
+}
+
+impl FormerPath {
+    pub(super) fn new(path: RelPath, rules: Arc<Ignored>) -> Self {
+        Self { path, rules, succeeded_at: None }
+    }
 }
 
 /// A former path, with the texts of the ignore files of that time by their directories.
@@ -33,7 +41,7 @@ struct StoredPath {
 }
 
 impl From<FormerPath> for StoredPath {
-    fn from(FormerPath { path, rules }: FormerPath) -> Self {
+    fn from(FormerPath { path, rules, .. }: FormerPath) -> Self {
         let related = rules.files().filter(|(at, _)| at.is_within(&path) || path.is_within(at));
         let texts =
             related.filter_map(|(at, rules)| Some((at.clone(), rules.text()?.to_vec()))).collect();
@@ -44,7 +52,7 @@ impl From<FormerPath> for StoredPath {
 impl From<StoredPath> for FormerPath {
     fn from(StoredPath { path, texts }: StoredPath) -> Self {
         let files = texts.into_iter().map(|(at, text)| (at, Arc::new(Rules::parse(&text))));
-        Self { path, rules: Arc::new(Ignored::new(files.collect())) }
+        Self::new(path, Arc::new(Ignored::new(files.collect())))
     }
 }
 
@@ -56,6 +64,8 @@ pub(super) struct Departures {
     /// Moved directories with their origins, targets and times, the oldest first. A subdirectory may have left before the
     /// search came.
     recent: VecDeque<(DirectoryKey, FormerPath, RelPath, u64)>,
+    /// How many moves there have been.
+    moves: u64,
     /// The directory that the former run moved last, before it could search it.
     pub(super) interrupted: Option<(DirectoryKey, RelPath)>,
 }
@@ -80,6 +90,13 @@ impl Departures {
         self.departed.get(&key)
     }
 
+    /// A directory is back at a path that it had lost to another one.
+    pub(super) fn returned(&mut self, key: DirectoryKey, path: &RelPath) {
+        if self.left_by(key).is_some_and(|former| former.path == *path) {
+            self.found(key);
+        }
+    }
+
     pub(super) fn found(&mut self, key: DirectoryKey) {
         self.departed.remove(&key);
     }
@@ -94,17 +111,26 @@ impl Departures {
             self.recent.pop_front();
         }
         self.recent.push_back((key, from, to, now_ms));
+        self.moves += 1;
+    }
+
+    /// The number that the next move gets.
+    pub(super) fn next_move(&self) -> u64 {
+        self.moves
     }
 
     /// The last path of a directory, and those that it had before the directories above it moved.
     pub(super) fn paths_before(&self, key: DirectoryKey, last: FormerPath) -> Vec<FormerPath> {
         let mut paths = vec![last];
-        for (moved, from, to, _) in self.recent.iter().rev() {
-            // Another directory that took its very path has brought its own past along.
-            let mut carried = paths.iter().rev().filter(|at| *moved == key || at.path != *to);
+        for ((moved, from, to, _), number) in self.recent.iter().rev().zip((0..self.moves).rev()) {
+            // Another directory that took its path has brought its own past along.
+            let is_of_successor = |at: &FormerPath| {
+                *moved != key && at.path == *to || at.succeeded_at.is_some_and(|it| it <= number)
+            };
+            let mut carried = paths.iter().rev().filter(|at| !is_of_successor(at));
             let earlier = carried.find_map(|at| at.path.rebased(to, &from.path));
             let earlier = earlier.filter(|_| paths.len() < FORMER_PATHS_MAX);
-            paths.extend(earlier.map(|path| FormerPath { path, rules: from.rules.clone() }));
+            paths.extend(earlier.map(|path| FormerPath { path, ..from.clone() }));
         }
         paths
     }

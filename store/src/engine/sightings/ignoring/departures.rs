@@ -119,14 +119,17 @@ impl Engine {
         let old = self.tables()?.shared(id)?;
         let place = |row: &Placed| Some((DirectoryKey::of_row(row)?, row.parent, row.name.clone()));
         let (was, is) = (old.as_deref().and_then(place), new.and_then(place));
+        // Without a birth time, a new directory with the same inode number would be taken for it.
+        let is_distinct = |key: &DirectoryKey| key.btime != Time::default();
         if let Some((key, ..)) = was.as_ref().filter(|_| was != is)
-            // Without a birth time, a new directory with the same inode number would be taken for it.
-            && (key.btime != Time::default() || is.as_ref().is_some_and(|(new, ..)| new == key))
+            && (is_distinct(key) || is.as_ref().is_some_and(|(new, ..)| new == key))
+        {
+            self.note_departure(id, *key, None)?;
+        } else if let Some((key, ..)) = was.as_ref().filter(|_| was == is)
+            && self.tables()?.is_nameless(id)?
             && let Some(path) = self.path_of_row(id)?
         {
-            self.refresh_rules()?;
-            let rules = self.sightings.ignoring.here.clone();
-            self.sightings.ignoring.departures.depart(*key, FormerPath { path, rules });
+            self.sightings.ignoring.departures.returned(*key, &path);
         }
         if let (Some((key, ..)), Some(old)) = (&was, &old)
             && was != is
@@ -134,6 +137,13 @@ impl Engine {
             self.carry_gaps(old, *key)?;
         }
         let deprived = self.tables()?.displaced_by(id, new)?;
+        // The ignore files of its successor will take the place of its own before it is found.
+        if let Some(other) = deprived
+            && let Some(key) = self.key_of(other)?.filter(is_distinct)
+        {
+            let next_move = self.sightings.ignoring.departures.next_move();
+            self.note_departure(other, key, Some(next_move))?;
+        }
         let ignoring = &mut self.sightings.ignoring;
         ignoring.stale |= ignoring.pinned.rows.contains(&id)
             || deprived.is_some_and(|other| ignoring.pinned.rows.contains(&other))
@@ -144,6 +154,31 @@ impl Engine {
         let follows_log = new.parent == LocalId::QUARANTINE
             || old.is_some_and(|old| agreed_place(&old) != agreed_place(new));
         Ok(Some(if follows_log { MovedBy::Log } else { MovedBy::User }))
+    }
+
+    /// Notes the path that a directory leaves. If a directory above it has lost its name, the rules of that time count.
+    fn note_departure(
+        &mut self,
+        id: LocalId,
+        key: DirectoryKey,
+        mut succeeded_at: Option<u64>,
+    ) -> Result<(), Fatal> {
+        let Some(path) = self.path_of_row(id)? else { return Ok(()) };
+        self.refresh_rules()?;
+        let mut rules = self.sightings.ignoring.here.clone();
+        let mut below = self.row(id)?;
+        for _ in path.names() {
+            let Some(parent) = below.map(|row| row.parent) else { break };
+            let departures = &self.sightings.ignoring.departures;
+            if let Some(former) = self.key_of(parent)?.and_then(|key| departures.left_by(key))
+                && self.tables()?.is_nameless(parent)?
+            {
+                (rules, succeeded_at) = (former.rules.clone(), former.succeeded_at);
+            }
+            below = self.row(parent)?;
+        }
+        self.sightings.ignoring.departures.depart(key, FormerPath { path, rules, succeeded_at });
+        Ok(())
     }
 
     /// Pins the files that were ignored at the former path of a directory, and are not at its new one.
@@ -389,7 +424,7 @@ impl Engine {
         let (Some(key), Some(path)) = (self.key_of(id)?, self.path_of_row(id)?) else {
             return Ok(());
         };
-        self.sightings.ignoring.departures.depart(key, FormerPath { path, rules: rules.clone() });
+        self.sightings.ignoring.departures.depart(key, FormerPath::new(path, rules.clone()));
         self.pin_below(id, MovedBy::User, pinning)
     }
 
@@ -417,7 +452,7 @@ impl Engine {
         };
         self.refresh_rules()?;
         let rules = self.sightings.ignoring.here.clone();
-        self.sightings.ignoring.departures.depart(key, FormerPath { path, rules });
+        self.sightings.ignoring.departures.depart(key, FormerPath::new(path, rules));
         self.directory_has_path(id, MovedBy::Log)?;
         self.save_pins();
         Ok(())

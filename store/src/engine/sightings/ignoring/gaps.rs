@@ -42,8 +42,7 @@ impl Unsearched {
             if below.is_within(gap) { Some(root.clone()) } else { gap.rebased(below, &root) }
         };
         let gaps: Vec<_> = self.gaps.iter().filter_map(inside).collect();
-        let deeper =
-            |it: &FormerPath| FormerPath { path: joined(&it.path, below), rules: it.rules.clone() };
+        let deeper = |it: &FormerPath| FormerPath::new(joined(&it.path, below), it.rules.clone());
         (!gaps.is_empty()).then(|| Self {
             top: key,
             from: self.from.iter().map(deeper).collect(),

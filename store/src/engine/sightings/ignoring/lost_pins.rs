@@ -88,7 +88,7 @@ impl Engine {
         if self.sightings.ignoring.loss.is_some() {
             self.sightings.ignoring.gaps.keep(Unsearched {
                 top: DirectoryKey::ROOT,
-                from: vec![FormerPath { path: RelPath::root(), rules: Arc::default() }],
+                from: vec![FormerPath::new(RelPath::root(), Arc::default())],
                 by: MovedBy::User,
                 pinning: Pinning::Unvouched,
                 gaps: vec![RelPath::root()],
