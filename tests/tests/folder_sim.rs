@@ -10,10 +10,11 @@ mod tests {
     use std::time::Duration;
 
     use pickbox_raft::clock;
+    use pickbox_store::record::Body;
     use pickbox_tests::folder_sim::{
         Failure, LocalFile, Options, Report, Tally, UserChange, WriterDisk, act_at_each_call,
-        act_at_each_call_of_placing, has_feature, kill_at_each_call, recover_without_last_entry,
-        run,
+        act_at_each_call_of_placing, has_feature, ignore_before_placing, kill_at_each_call,
+        lose_state_at_each_call, recover_without_last_entry, run,
     };
 
     /// The seeds of a short run.
@@ -147,6 +148,24 @@ mod tests {
         assert_eq!(recover_without_last_entry(WriterDisk::Restored), Ok(1));
         let loss = recover_without_last_entry(WriterDisk::Robbed).unwrap_err();
         assert!(loss.contains("is gone"), "{loss}");
+    }
+
+    /// A limit of promise P2: the other hosts keep no copy of a large file that they ignore.
+    #[test]
+    fn an_ignored_file_is_lost_only_together_with_a_restored_disk() {
+        assert_eq!(ignore_before_placing(WriterDisk::Kept), Ok(0));
+        assert_eq!(ignore_before_placing(WriterDisk::Restored), Ok(1));
+    }
+
+    /// A limit of promise P9: without its rows, a host cannot know every state between two commits.
+    #[test]
+    fn a_state_that_is_lost_within_an_exchange_adds_only_empty_directories() {
+        let change: UserChange = |fs| fs.exchange("folder/a", "folder/d");
+        let additions = lose_state_at_each_call(change).unwrap();
+        assert!(additions.len() > 10, "{additions:?}");
+        for (path, body) in additions.iter().flatten() {
+            assert!(path.starts_with("a.conflict-") && *body == Body::Directory, "{additions:?}");
+        }
     }
 
     /// Promise P2: the file that came out of the folder is looked at, also by the next run.

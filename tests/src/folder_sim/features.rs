@@ -146,6 +146,11 @@ const ACCOUNTS: u64 = 500;
 pub(super) struct Features(BTreeSet<Feature>);
 
 impl Features {
+    /// For a story that needs the judges of one feature.
+    pub(super) fn only(feature: Feature) -> Self {
+        Self([feature].into())
+    }
+
     pub(super) fn draw(random: &mut Random) -> Self {
         let [features, mut faults] = [CHANCES.as_slice(), &FAULTS].map(|all| {
             let on = all.iter().filter(|(_, chance)| random.per_mille(*chance));

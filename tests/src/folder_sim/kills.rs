@@ -5,14 +5,16 @@
 use pickbox_store::content_id::ContentId;
 use pickbox_store::folder::simulated::FileSystem;
 use pickbox_store::owner::OwnerRule;
+use pickbox_store::record::Body;
 use rustix::io::Errno;
 
+use super::disk::bodies;
 use super::machinery::Part;
 use super::people::lock;
 use super::world::World;
 
 /// Rounds of a tenth of a second in which the writer's node commits a change.
-const COMMIT_ROUNDS: usize = 30;
+pub(super) const COMMIT_ROUNDS: usize = 30;
 /// What a user of the killed node wrote just before.
 const UNSEEN_EDIT: &[u8] = b"an edit that the daemon has not seen";
 
@@ -51,6 +53,35 @@ pub fn kill_at_each_call(change: UserChange, local: LocalFile) -> Result<Vec<Str
         last_calls.push(last);
     }
     Ok(last_calls)
+}
+
+/// Kills the receiver of a change at each call, and admits it anew without its state. Returns for each kill the entries
+/// that the folders have in the end, and the writer had not.
+///
+/// # Errors
+/// When the folders differ, or an entry of the writer is changed or gone.
+pub fn lose_state_at_each_call(change: UserChange) -> Result<Vec<Vec<(String, Body)>>, String> {
+    let mut additions = Vec::new();
+    for calls in 0.. {
+        let mut world = with_committed(change, OwnerRule::Own)?;
+        let written = bodies(&world.hosts[0].fs, "folder");
+        lock(&world.hosts[1].between).dies_in = Some(calls);
+        while world.machinery(1, Part::Deliver)? {}
+        if !world.hosts[1].is_down() {
+            break;
+        }
+        world.readmit(1)?;
+        world.come_to_rest()?;
+        world.check_rest()?;
+        let mut found = bodies(&world.hosts[0].fs, "folder");
+        for (path, body) in written {
+            if found.remove(&path) != Some(body) {
+                return Err(format!("killed after {calls} calls: {path} is changed or gone"));
+            }
+        }
+        additions.push(found.into_iter().collect());
+    }
+    Ok(additions)
 }
 
 /// Two nodes with equal folders; then a change of the first is in the log, and the second has not got it.

@@ -20,8 +20,10 @@ const DISPOSED: &str = "excused: a disposable ignored file is gone";
 const REPAIRED: &str = "excused: a content from before a power cut is only in a history";
 pub(super) const DISCARDED: &str =
     "excused: a restored disk lost a content, and a recovery its entry";
+pub(super) const UNWANTED: &str =
+    "excused: a restored disk lost a large content that the other hosts ignore";
 /// The excuses that a run counts.
-pub(super) const KINDS: &[&str] = &[FORGOTTEN, UNLISTED, DISPOSED, REPAIRED, DISCARDED];
+pub(super) const KINDS: &[&str] = &[FORGOTTEN, UNLISTED, DISPOSED, REPAIRED, DISCARDED, UNWANTED];
 
 /// What the log has allowed the daemons to remove. A recovery takes nothing back: they may have acted already.
 #[derive(Debug, Default)]
@@ -118,6 +120,10 @@ impl World {
         }
         if self.only_in_log.contains(&content) && self.committed.get(&content) == Some(&None) {
             return Some(DISCARDED);
+        }
+        let is_ignored = written.ignored.paths_of(content).is_some();
+        if is_ignored && self.only_in_log.contains(&content) && self.offered.contains(&content) {
+            return Some(UNWANTED);
         }
         if self.removable.forgotten.as_ref()?.contains(&content) {
             return Some(FORGOTTEN);

@@ -171,7 +171,9 @@ impl World {
 
     fn offer(&mut self, at: usize) -> Result<bool, String> {
         let Some(bytes) = self.hosts[at].offer(self.now_us)? else { return Ok(false) };
-        self.held.insert(ContentId::of(&bytes), bytes);
+        let content = ContentId::of(&bytes);
+        self.offered.insert(content);
+        self.held.insert(content, bytes);
         Ok(true)
     }
 

@@ -99,7 +99,7 @@ impl World {
         if transfers { self.need_state(at) } else { Ok(()) }
     }
 
-    fn readmit(&mut self, at: usize) -> Result<(), String> {
+    pub(super) fn readmit(&mut self, at: usize) -> Result<(), String> {
         self.hosts[at].lose_state(self.log.members().next_id)?;
         self.hosts[at].joined_at = None;
         lock(&self.hosts[at].between).is_paused = false;

@@ -54,8 +54,8 @@ mod world;
 
 use std::fmt;
 
-pub use kills::{LocalFile, UserChange, kill_at_each_call};
-pub use limits::{WriterDisk, recover_without_last_entry};
+pub use kills::{LocalFile, UserChange, kill_at_each_call, lose_state_at_each_call};
+pub use limits::{WriterDisk, ignore_before_placing, recover_without_last_entry};
 pub use races::{act_at_each_call, act_at_each_call_of_placing};
 pub use tally::{Tally, kinds};
 

@@ -53,6 +53,8 @@ pub(super) struct World {
     pub(super) cut_without_past: Vec<usize>,
     /// The contents of the log's tree whose last file a restored disk took away.
     pub(super) only_in_log: BTreeSet<ContentId>,
+    /// The contents that were too large for the log.
+    pub(super) offered: BTreeSet<ContentId>,
     pub(super) strays: Strays,
     pub(super) removable: Removable,
     pub(super) written: Shared<Written>,
@@ -133,6 +135,7 @@ impl World {
             committed: BTreeMap::new(),
             cut_without_past: Vec::new(),
             only_in_log: BTreeSet::new(),
+            offered: BTreeSet::new(),
             strays: Strays::default(),
             removable: Removable::default(),
             written,
