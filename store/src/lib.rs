@@ -42,6 +42,7 @@ pub mod placed;
 mod redb_file;
 mod securing;
 pub mod sqlite;
+pub mod state_file;
 pub mod syncer;
 
 pub use pickbox_fs as folder;

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pickbox_store::access_list::Principal;
-use pickbox_store::folder::{Accounts, LocalAccount};
+use pickbox_store::folder::{Accounts, Dir, KeptNumbers, LocalAccount};
 use pickbox_store::name::RelPath;
-use pickbox_store::owner::{Account, AccountKind};
+use pickbox_store::owner::{Account, AccountKind, Ids};
 use serde::{Deserialize, Serialize};
 
+use crate::own_numbers::OwnNumbers;
 use crate::tree::{WantedEntry, WantedTree};
 
 /// An account of the log, as an owner or in an ACL.
@@ -23,6 +24,13 @@ impl UsedAccount {
         match self {
             Self::Owner(kind, account) => accounts.local_owner(*kind, account, account.id()).ok(),
             Self::Listed(kind, who) => accounts.local_principal(*kind, who).ok(),
+        }
+    }
+
+    fn account(&self) -> (AccountKind, Principal) {
+        match self {
+            Self::Owner(kind, account) => (*kind, account.principal()),
+            Self::Listed(kind, who) => (*kind, who.clone()),
         }
     }
 
@@ -52,12 +60,21 @@ pub(crate) struct TreeAccounts {
     /// Each with a path that has used it.
     paths: BTreeMap<UsedAccount, RelPath>,
     local: BTreeMap<UsedAccount, LocalAccount>,
+    own: OwnNumbers,
+    /// Those of the accounts that are missing now.
+    kept: KeptNumbers,
 }
 
 impl TreeAccounts {
     /// Without `has_owners`, only ACLs count.
     pub(crate) fn new(has_owners: bool) -> Self {
-        Self { has_owners, paths: BTreeMap::new(), local: BTreeMap::new() }
+        Self {
+            has_owners,
+            paths: BTreeMap::new(),
+            local: BTreeMap::new(),
+            own: OwnNumbers::default(),
+            kept: KeptNumbers::new(),
+        }
     }
 
     fn used_by(&self, entry: &WantedEntry) -> Vec<UsedAccount> {
@@ -83,8 +100,54 @@ impl TreeAccounts {
         }
     }
 
+    /// Reads which numbers the accounts have had. Without a record, those of the `written` entries count.
+    pub(crate) fn recall(
+        &mut self,
+        state: &Dir,
+        written: impl Fn(&RelPath) -> Option<Ids>,
+        accounts: &mut Accounts,
+    ) {
+        if self.paths.is_empty() || self.own.load(state) {
+            return;
+        }
+        for (used, path) in &self.paths {
+            if let UsedAccount::Owner(kind, account) = used
+                && let Some(id) = written(path).map(|ids| ids.get(*kind))
+                && accounts
+                    .other_holder(*kind, &account.principal(), id)
+                    .is_ok_and(|it| it.is_some())
+            {
+                self.own.note(used.account(), id);
+            }
+        }
+    }
+
+    pub(crate) fn save(&mut self, state: &Dir) {
+        if !self.paths.is_empty() {
+            self.own.save(state);
+        }
+    }
+
+    /// Lets the files of a missing account keep its own number, whoever has that now.
+    fn keep_own_numbers(&mut self, accounts: &mut Accounts) {
+        accounts.keep(KeptNumbers::new());
+        for account in self.paths.keys().map(UsedAccount::account) {
+            let (kind, who) = &account;
+            match (accounts.id_of(*kind, who), self.own.get(&account)) {
+                (Ok(Some(id)), _) => {
+                    self.kept.remove(&account);
+                    self.own.note(account, id);
+                }
+                (Ok(None), Some(id)) => _ = self.kept.insert(account, id),
+                _ => {}
+            }
+        }
+        accounts.keep(self.kept.clone());
+    }
+
     /// Looks all up again, and returns whether one has another number now.
     pub(crate) fn review(&mut self, tree: &WantedTree, accounts: &mut Accounts) -> bool {
+        self.keep_own_numbers(accounts);
         let mut has_changed = false;
         for used in self.paths.keys() {
             if let Some(now) = used.look_up(accounts) {
@@ -113,7 +176,9 @@ impl TreeAccounts {
     }
 
     pub(crate) fn numbers(&self) -> AccountNumbers {
-        AccountNumbers(self.local.iter().map(|(used, local)| (used.clone(), local.id)).collect())
+        // Without the record, a look-up would find every new copy outdated for the numbers that are kept.
+        let found = self.local.iter().filter(|(used, _)| !self.kept.contains_key(&used.account()));
+        AccountNumbers(found.map(|(used, local)| (used.clone(), local.id)).collect())
     }
 
     /// What this host lacks, in words that follow "no".

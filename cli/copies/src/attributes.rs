@@ -1,7 +1,6 @@
 //! Gives entries the owner, permissions, time and extended attributes that the cluster has for them.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use pickbox_store::content_id::ContentId;
 use pickbox_store::folder::{Accounts, Dir, Kind, Properties, Stat};
@@ -13,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::accounts::{AccountNumbers, TreeAccounts};
 use crate::failure::CopyFailure;
+use crate::ledger::WrittenFiles;
 use crate::tree::{WantedEntry, WantedTree};
 use crate::work_area::{HostUser, OWNER_READS};
 
@@ -57,7 +57,8 @@ impl HostRights {
         let accounts = (!names.is_empty()).then(|| {
             format!(
                 "this host has no {}: until such an account is created, its files keep their number or belong to \
-                 root, and ACL entries for it are left out",
+                 root, and ACL entries for it may be left out. If it was renamed, run `pickbox rename-account OLD NEW` \
+                 on a host of the cluster",
                 names.join(", no ")
             )
         });
@@ -106,12 +107,15 @@ impl HostRights {
     }
 
     /// Looks up the accounts of the tree. Returns whether entries that are in place need other numbers.
-    pub(crate) fn review(&mut self, tree: &WantedTree, wall: Duration) -> bool {
-        self.accounts.set_time(u64::try_from(wall.as_millis()).unwrap_or(0));
+    pub(crate) fn review(&mut self, tree: &WantedTree, state: &Dir, ledger: &WrittenFiles) -> bool {
+        self.accounts.set_time(u64::try_from(state.wall().as_millis()).unwrap_or(0));
         if self.accounts.version().is_none() {
             return false;
         }
+        let written = |path: &RelPath| ledger.entries().get(path).map(|it| it.stat.ids());
+        self.in_use.recall(state, written, &mut self.accounts);
         let has_changed = self.in_use.review(tree, &mut self.accounts);
+        self.in_use.save(state);
         let former = std::mem::replace(&mut self.missing, self.in_use.missing());
         for text in self.missing.difference(&former).take(MISSING_MAX) {
             log::warn!(

@@ -343,7 +343,7 @@ impl KeptDirectory {
     /// If the directory is not equal to the tree. The paths then stay suspect.
     pub fn pass(&mut self, supplier: &mut dyn Supplier) -> Result<BTreeSet<RelPath>, CopyFailure> {
         self.replaced.clear();
-        if self.rights.review(&self.wanted, self.state.root().wall()) {
+        if self.rights.review(&self.wanted, self.state.root(), &self.ledger) {
             self.ready = ReadyEntries::default();
             self.suspects.mark(RelPath::root(), Depth::All);
         }

@@ -16,6 +16,7 @@ mod directory;
 mod failure;
 mod fetch;
 mod ledger;
+mod own_numbers;
 mod place;
 mod plan;
 mod relocate;

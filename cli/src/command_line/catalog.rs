@@ -27,13 +27,14 @@ pub(super) const EVERYDAY: [&str; 20] = [
 ];
 
 /// The other commands, of which `pickbox --help` has only the names.
-pub(super) const GROUPS: [(&str, &[&str]); 8] = [
+pub(super) const GROUPS: [(&str, &[&str]); 9] = [
     ("Progress", &["top", "why", "transfers", "watch", "flush", "wait"]),
     ("History", &["cat", "find-content", "forget"]),
     ("Files", &["ls", "stat", "get", "put", "mkdir", "mv", "rm", "txn", "rule"]),
     ("Programs", &["run", "once", "lock", "own"]),
     ("Mirrors", &["mirror", "mirrors"]),
     ("Maintenance", &["pause", "resume", "scrub", "fsck", "finish-upgrade", "recover"]),
+    ("Accounts", &["rename-account"]),
     ("Testing", &["cluster", "script", "node"]),
     ("Shell", &["completions", "manual"]),
 ];
@@ -140,6 +141,7 @@ const EXAMPLES: &[&str] = &[
     "pickbox resume --all",
     "pickbox scrub",
     "pickbox fsck",
+    "pickbox rename-account deploy www-data",
     "pickbox finish-upgrade",
     "pickbox recover --folder /srv/shared",
     "pickbox cluster start -n 3",

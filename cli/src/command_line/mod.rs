@@ -48,6 +48,7 @@ use crate::commands::pause::PauseArguments;
 use crate::commands::put::PutArguments;
 use crate::commands::recover::RecoverArguments;
 use crate::commands::reject::RejectArguments;
+use crate::commands::rename_account::RenameAccountArguments;
 use crate::commands::resolve::ResolveArguments;
 use crate::commands::restore::RestoreArguments;
 use crate::commands::resume::ResumeArguments;
@@ -129,6 +130,7 @@ pub(crate) enum ToolCommand {
     Resume(ResumeArguments),
     Transfers(TransfersArguments),
     Forget(ForgetArguments),
+    RenameAccount(RenameAccountArguments),
     Scrub(ScrubArguments),
     Fsck(FsckArguments),
     Held(HeldArguments),

@@ -19,9 +19,9 @@ use crate::command_line::{Tool, ToolCommand, catalog, commands, daemon};
 use crate::commands::{
     approve, cat, cluster, completions, conflicts, diff, doctor, export, find_content,
     finish_upgrade, flush, forget, fsck, get, held, hook, host, lock, log, ls, manual, member,
-    mirror, mirrors, mkdir, mv, once, own, pause, put, recover, reject, resolve, restore, resume,
-    rm, rule, run, script, scrub, service, setup, snapshot, stat, status, sync, token, top,
-    transfers, txn, undo, wait, watch, why,
+    mirror, mirrors, mkdir, mv, once, own, pause, put, recover, reject, rename_account, resolve,
+    restore, resume, rm, rule, run, script, scrub, service, setup, snapshot, stat, status, sync,
+    token, top, transfers, txn, undo, wait, watch, why,
 };
 
 /// Runs `pickbox` with these arguments (without the program's name).
@@ -158,6 +158,7 @@ fn dispatch(
         ToolCommand::Scrub(_) => scrub::scrub(shared),
         ToolCommand::Fsck(_) => fsck::fsck(shared),
         ToolCommand::Forget(it) => forget::forget(&it, shared),
+        ToolCommand::RenameAccount(it) => rename_account::rename_account(&it, shared),
         ToolCommand::Held(it) => held::held(&it, shared),
         ToolCommand::Approve(it) => approve::approve(&it, shared),
         ToolCommand::Reject(it) => reject::reject(&it, shared),

@@ -33,6 +33,7 @@ pub(crate) mod pause;
 pub(crate) mod put;
 pub(crate) mod recover;
 pub(crate) mod reject;
+pub(crate) mod rename_account;
 pub(crate) mod resolve;
 pub(crate) mod restore;
 pub(crate) mod resume;

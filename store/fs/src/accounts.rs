@@ -10,7 +10,7 @@
 pub(crate) mod fake;
 mod rights;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 
 use rustix::io::Errno;
@@ -89,6 +89,9 @@ pub struct LocalAccount {
     pub is_missing: bool,
 }
 
+/// Numbers that go on standing for accounts of the log, although this host has given them to other accounts.
+pub type KeptNumbers = BTreeMap<(AccountKind, Principal), u32>;
+
 /// The accounts of this host, with a cache.
 #[derive(Debug)]
 pub struct Accounts {
@@ -102,6 +105,7 @@ pub struct Accounts {
     /// The [`NameService::version`] for which the answers hold.
     version: Option<u64>,
     next_version_ms: u64,
+    kept: KeptNumbers,
 }
 
 impl Accounts {
@@ -136,6 +140,7 @@ impl Accounts {
             next_sweep_ms: 0,
             version,
             next_version_ms: 0,
+            kept: KeptNumbers::new(),
         }
     }
 
@@ -193,6 +198,34 @@ impl Accounts {
         });
     }
 
+    /// Translates these accounts to these numbers until the next call, whatever the name service says.
+    pub fn keep(&mut self, kept: KeptNumbers) {
+        self.kept = kept;
+    }
+
+    /// The name of the account that has the number `id` here, unless that is root or `who`.
+    ///
+    /// # Errors
+    /// When a look-up has no answer.
+    pub fn other_holder(
+        &mut self,
+        kind: AccountKind,
+        who: &Principal,
+        id: u32,
+    ) -> Result<Option<String>, AccountUnknown> {
+        if id == 0
+            || self.mapping == AccountMapping::ByNumber
+            || self.found_id(kind, who)? == Some(id)
+        {
+            return Ok(None);
+        }
+        // Names and numbers are cached apart, so the number may still lead to `who`.
+        Ok(match self.principal(kind, id)? {
+            Principal::Name(name) if Principal::Name(name.clone()) != *who => Some(name),
+            _ => None,
+        })
+    }
+
     /// Whether replies of the name service are outstanding.
     #[must_use]
     pub fn awaits_replies(&self) -> bool {
@@ -233,6 +266,9 @@ impl Accounts {
         if self.mapping == AccountMapping::ByNumber {
             return Ok(owner.id());
         }
+        if let Some(id) = self.kept_id(kind, || owner.principal()) {
+            return Ok(id);
+        }
         if !owner.name().is_empty()
             && let Some(id) = self.named(kind, owner.name())?
         {
@@ -258,7 +294,7 @@ impl Accounts {
         let mut id = self.owner_id(kind, owner)?;
         let is_missing = self.mapping == AccountMapping::ByName
             && owner.id() != 0
-            && self.id_of(kind, &owner.principal())?.is_none();
+            && self.found_id(kind, &owner.principal())?.is_none();
         if is_missing && held != 0 && self.unnamed(kind, held)?.is_some() {
             id = held;
         }
@@ -274,7 +310,8 @@ impl Accounts {
         kind: AccountKind,
         who: &Principal,
     ) -> Result<LocalAccount, AccountUnknown> {
-        self.id_of(kind, who).map(|id| LocalAccount { id, is_missing: id.is_none() })
+        let is_missing = self.found_id(kind, who)?.is_none();
+        Ok(LocalAccount { id: self.id_of(kind, who)?, is_missing })
     }
 
     /// A user or group of an access list, as the log has it.
@@ -299,6 +336,19 @@ impl Accounts {
     /// # Errors
     /// When the look-up has no answer.
     pub fn id_of(
+        &mut self,
+        kind: AccountKind,
+        who: &Principal,
+    ) -> Result<Option<u32>, AccountUnknown> {
+        self.kept_id(kind, || who.clone())
+            .map_or_else(|| self.found_id(kind, who), |id| Ok(Some(id)))
+    }
+
+    fn kept_id(&self, kind: AccountKind, who: impl FnOnce() -> Principal) -> Option<u32> {
+        if self.kept.is_empty() { None } else { self.kept.get(&(kind, who())).copied() }
+    }
+
+    fn found_id(
         &mut self,
         kind: AccountKind,
         who: &Principal,

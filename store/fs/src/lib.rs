@@ -72,7 +72,7 @@ use kernel::{Entries, FileHandle};
 pub use access_list::with_group;
 #[cfg(any(test, feature = "simulated"))]
 pub use accounts::fake::{FakeNameService, ServiceHealth};
-pub use accounts::{AccountUnknown, Accounts, LOOKUPS_MAX, LocalAccount};
+pub use accounts::{AccountUnknown, Accounts, KeptNumbers, LOOKUPS_MAX, LocalAccount};
 pub use error::FolderError;
 pub use file::File;
 pub use file_system::{SilentFileSystem, mount_identity};

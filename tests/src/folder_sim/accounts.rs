@@ -16,10 +16,11 @@ const CHANGE: &str = "the accounts of a host change";
 const PRESENT: &str = "judged: a file of an account with another number";
 const KEPT: &str = "judged: a file that keeps the number of a missing account";
 const TAKEN: &str = "judged: a file that root has for a missing account";
+const RENAMED: &str = "judged: a file that keeps a number which another account has got";
 const TRIAL: &str = "trial: changing accounts";
 
 /// What a run counts of this.
-pub(super) const KINDS: &[&str] = &[CHANGE, PRESENT, KEPT, TAKEN, TRIAL];
+pub(super) const KINDS: &[&str] = &[CHANGE, PRESENT, KEPT, TAKEN, RENAMED, TRIAL];
 
 /// The accounts that all hosts have at the beginning.
 pub(super) const COMMON: [(&str, u32); 2] = [("app", 100), ("other", 101)];
@@ -38,6 +39,7 @@ const TRIAL_PATHS: [&str; 4] = ["owned/a", "owned/b", "owned/large", "owned"];
 impl Host {
     pub(super) fn set_accounts(&mut self, accounts: &[(&'static str, u32)]) {
         self.accounts = [accounts, &USERS].concat();
+        self.former_accounts.extend(accounts);
         self.names.set_accounts(&self.accounts);
         lock(&self.people).accounts = [self.accounts[0].1, self.accounts[1].1];
     }
@@ -57,9 +59,17 @@ impl Host {
         self.accounts.iter().all(|it| it.1 != id)
     }
 
+    /// Whether an account has had a number here, which another one has now.
+    fn is_passed_on(&self, name: &str, id: u32) -> bool {
+        self.former_accounts.contains(&(name, id))
+            && !self.is_free(id)
+            && self.number_of(name) != Some(id)
+    }
+
     /// Whether a file of this group may have this number here, and what the run counts for it.
     fn judge_group(&self, group: &Account, gid: u32) -> (bool, Option<&'static str>) {
         match self.number_of(group.name()) {
+            _ if self.is_passed_on(group.name(), gid) => (true, Some(RENAMED)),
             Some(id) => (gid == id, (id != group.id()).then_some(PRESENT)),
             None if group.name().is_empty() => {
                 (gid == group.id() || gid == 0 && !self.is_free(group.id()), None)
@@ -69,14 +79,25 @@ impl Host {
         }
     }
 
-    /// Whether the lists of a file name exactly those accounts of this host that the log names.
+    /// Whether the lists of a file name exactly those accounts of this host that the log names, or that have got the
+    /// number of a missing one.
     fn has_right_lists(&self, path: &str, logged: &Attributes) -> bool {
         let attributes = self.fs.attributes(path).unwrap_or_default();
         let shown: String = attributes.iter().map(|(name, value)| in_words(name, value)).collect();
         let lists = logged.xattrs.lists();
         self.accounts.iter().all(|(name, id)| {
-            shown.contains(&format!("u:{id}:"))
-                == lists.named().any(|(_, who)| *who == Principal::Name((*name).into()))
+            let is_kept = |who: &Principal| match who {
+                Principal::Name(former) => {
+                    self.number_of(former).is_none() && self.is_passed_on(former, *id)
+                }
+                Principal::Number(number) => number == id,
+            };
+            let is_named = lists.named().any(|(_, who)| *who == Principal::Name((*name).into()));
+            if shown.contains(&format!("u:{id}:")) {
+                is_named || lists.named().any(|(_, who)| is_kept(who))
+            } else {
+                !is_named
+            }
         })
     }
 }
@@ -130,7 +151,7 @@ impl World {
                     .owner
                     .as_ref()
                     .map_or((true, None), |it| host.judge_group(&it.group, stat.gid));
-                let is_silent = matches!(kind, Some(KEPT | TAKEN)) && !is_reported;
+                let is_silent = matches!(kind, Some(KEPT | TAKEN | RENAMED)) && !is_reported;
                 if !is_right || is_silent || !host.has_right_lists(&full, attributes) {
                     let (at, gid, owner, lists) =
                         (host.at, stat.gid, &attributes.owner, attributes.xattrs.lists());

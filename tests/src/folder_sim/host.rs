@@ -79,6 +79,8 @@ pub(super) struct Host {
     pub(super) names: FakeNameService,
     /// Those of its accounts that come and go.
     pub(super) accounts: Vec<(&'static str, u32)>,
+    /// All accounts that it has ever had.
+    pub(super) former_accounts: BTreeSet<(&'static str, u32)>,
     pub(super) existing_files: ExistingFilesPolicy,
     /// Whether neither the log nor other nodes reach it.
     pub(super) is_cut_off: bool,
@@ -125,6 +127,7 @@ impl Host {
             holds: HoldRule::default(),
             owners: OwnerRule::Own,
             accounts: Vec::new(),
+            former_accounts: BTreeSet::new(),
             names: FakeNameService::fixed(&crate::attributes::USERS),
             existing_files: ExistingFilesPolicy::Merge,
             is_cut_off: false,

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use crate::engine::clients::hook_board::HookBoard;
-use crate::engine::disk::state_file::{self, Survives};
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::Answer;
 use crate::engine::state::Engine;
 use crate::hook_status::HookStatus;
 use crate::name::RelPath;
 use crate::record::{Body, FileId};
+use crate::state_file::{self, Survives};
 
 /// The file of the state directory with the hooks that are not transient, and the removals that the log may lack.
 const HOOKS_FILE: &str = "hook-reports";

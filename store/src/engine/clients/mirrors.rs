@@ -5,7 +5,6 @@ use std::sync::Arc;
 use crate::agreed::level::Level;
 use crate::engine::clients::mirror_board::MirrorBoard;
 use crate::engine::cluster::peer_requests::PeerRequest;
-use crate::engine::disk::state_file::{self, Survives};
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::api_write::ApiWrite;
 use crate::engine::ports::{Answer, Query, Request};
@@ -13,6 +12,7 @@ use crate::engine::state::Engine;
 use crate::mirror_status::MirrorStatus;
 use crate::mirrors::{MirrorChange, MirrorQuery, MirrorRefusal};
 use crate::op::Op;
+use crate::state_file::{self, Survives};
 
 /// The file of the state directory that says since when each mirror is away. Without it, they count from the start.
 const CONTACTS_FILE: &str = "mirror-contacts";

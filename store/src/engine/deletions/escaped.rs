@@ -8,7 +8,6 @@ use crate::agreed::level::Level;
 use crate::engine::deletions::bystanders::{DirectoryLosses, FEW};
 use crate::engine::deletions::losses::{Fate, Loss};
 use crate::engine::deletions::rejections::Decider;
-use crate::engine::disk::state_file::{self, Survives};
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::ports::{Answer, Freshness, HoldChoice, Query, Request};
@@ -18,6 +17,7 @@ use crate::history_rows::{HistoryFilter, HistoryRow, Reason};
 use crate::name::RelPath;
 use crate::record::{Body, FileId};
 use crate::restoring::FileData;
+use crate::state_file::{self, Survives};
 use crate::zones::Zones;
 
 /// The file in the state directory. Like the rows of a hold, it outlasts a restart.

@@ -87,6 +87,25 @@ impl Engine {
         fitted(&attached, &Lists { access: access.map(&mut named), default: default.map(named) }).0
     }
 
+    /// Reads back the lists of an entry that was made with `wanted`. A number that it has kept stands for its account there.
+    pub(in crate::engine) fn with_kept_names(&mut self, read: Xattrs, wanted: &Xattrs) -> Xattrs {
+        if !read.has_lists() || read.has_long_lists() {
+            return read;
+        }
+        let Owners { accounts, stand_ins, .. } = &mut self.disk.owners;
+        let (mut lists, agreed) = (read.lists(), wanted.lists());
+        for (now, agreed) in
+            [(&mut lists.access, agreed.access), (&mut lists.default, agreed.default)]
+        {
+            let (Some(now), Some(agreed)) = (now, agreed) else { continue };
+            if stand_ins.with_names_of(now, &agreed, accounts) != *now {
+                *now = stand_ins.as_meant(now, &agreed, accounts);
+                now.add(&agreed, |kind, who| accounts.id_of(kind, who) == Ok(None));
+            }
+        }
+        read.with_lists(&lists).0
+    }
+
     fn default_list_of(&self, dir: &Dir) -> Option<AccessList<Principal>> {
         // An index that cannot be read ends the daemon when the row of the entry is made.
         let id = self.resolve_local(dir.path()).ok()??;

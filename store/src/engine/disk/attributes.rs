@@ -1,10 +1,10 @@
 //! Attributes of files, between the words of the log and the numbers of this host.
 
 use crate::engine::state::Engine;
-use crate::folder::{AccountUnknown, Properties, Stat};
+use crate::folder::{AccountUnknown, KeptNumbers, Properties, Stat};
 use crate::owner::OwnerRule;
 use crate::placed::Seen;
-use crate::record::{Attributes, Body};
+use crate::record::{Attributes, Body, FileId, Record};
 
 impl Engine {
     /// See [`Owners::seen`](crate::engine::disk::owners::Owners::seen).
@@ -17,8 +17,21 @@ impl Engine {
         self.disk.owners.seen(stat, body, before)
     }
 
-    /// The properties to set on this disk for attributes of the log. Once it has succeeded, it does so for the rest of
-    /// the turn.
+    /// The properties to set on this disk for a file of the log. Once it has succeeded, it does so for the rest of the
+    /// turn.
+    pub(in crate::engine) fn properties_of(
+        &mut self,
+        id: FileId,
+        record: &Record,
+    ) -> Result<Properties, AccountUnknown> {
+        let kept = self.kept_numbers(id, record)?;
+        self.disk.owners.accounts.keep(kept);
+        let properties = self.properties(&record.attributes);
+        self.disk.owners.accounts.keep(KeptNumbers::new());
+        properties
+    }
+
+    /// The same for an entry that has no former version.
     pub(in crate::engine) fn properties(
         &mut self,
         attributes: &Attributes,
@@ -31,7 +44,7 @@ impl Engine {
             Some(owner) if self.disk.owners.rule == OwnerRule::Own => {
                 (self.mode_without_owner(mode, owner)?, None)
             }
-            Some(owner) => (mode, Some(self.disk.owners.accounts.resolve(owner)?)),
+            Some(owner) => (mode, Some(self.lend_ids(owner)?)),
             None => (mode, None),
         };
         Ok(Properties { mode, mtime: *mtime, owner, lists })

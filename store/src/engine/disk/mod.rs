@@ -23,7 +23,6 @@ mod shortage;
 mod space;
 pub(super) mod stamp;
 pub(super) mod state_dir;
-pub(super) mod state_file;
 pub(super) mod swapped;
 mod tick;
 mod unnamed_rows;

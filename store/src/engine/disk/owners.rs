@@ -7,12 +7,13 @@
 //!
 //! The files follow the accounts of the host. The `census` counts the accounts that the rows use, `review` looks them up,
 //! and `correcting` works through the `backlog` of files that have wrong numbers. `stand_ins` keeps a correction from
-//! being taken for an edit, and `reports` tells people and waits.
+//! being taken for an edit, `lending` chooses the numbers for missing accounts, and `reports` tells people and waits.
 
 mod backlog;
 pub(in crate::engine) mod census;
 mod correcting;
 mod inheriting;
+mod lending;
 mod reports;
 mod review;
 mod stand_ins;

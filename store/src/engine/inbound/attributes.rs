@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use crate::engine::disk::long_lists::with_long_lists;
-use crate::engine::disk::state_file::{self, Survives};
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason};
 use crate::engine::sightings::attributes::AttributesUnknown;
@@ -13,6 +12,7 @@ use crate::name::Name;
 use crate::owner::Ids;
 use crate::placed::{LocalId, Placed, Seen};
 use crate::record::{Attributes, Record};
+use crate::state_file::{self, Survives};
 use crate::time::Time;
 use crate::xattr::{Xattr, Xattrs};
 
@@ -38,7 +38,10 @@ impl Engine {
         if let Err(error) = check() {
             return self.examine_and_wait(error, row.parent, &row.name);
         }
-        let mut properties = self.properties(&record.attributes)?;
+        let mut properties = match &row.base {
+            Some(base) => self.properties_of(base.id, record)?,
+            None => self.properties(&record.attributes)?,
+        };
         if seen.xattrs.has_lists() {
             // The row has its lists, so they are not among those that the first scan still has to read.
             properties.lists.get_or_insert_default();

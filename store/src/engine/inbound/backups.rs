@@ -13,7 +13,6 @@
 use crate::agreed::Touched;
 use crate::agreed::backups::makes_backup;
 use crate::agreed::level::Level;
-use crate::engine::disk::state_file::{self, Survives};
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::carried_edits::{CarriedEdits, Departure};
 use crate::engine::row_view::place_in_log;
@@ -25,6 +24,7 @@ use crate::op::{Change, Location, Note, Op, Outcome, Parent};
 use crate::placed::{LocalId, Placed};
 use crate::reconcile::{Base, Place};
 use crate::record::{Body, FileId, Record};
+use crate::state_file::{self, Survives};
 
 /// The file in the state directory. Like the rows, it outlasts a kill.
 const CARRIED_FILE: &str = "carried";

@@ -49,8 +49,7 @@ impl Engine {
         id: FileId,
         record: &Record,
     ) -> Placing<()> {
-        let (of, is_labelled) =
-            (self.properties(&record.attributes)?, self.disk.folder.is_labelled());
+        let (of, is_labelled) = (self.properties_of(id, record)?, self.disk.folder.is_labelled());
         let mut staged = self.stage_new(id, record)?;
         match self.disk.staging.inherit_from_directory(&staged.name, &of, dir, is_labelled) {
             Ok(None) => {}
@@ -62,7 +61,7 @@ impl Engine {
         self.clear_name_for(dir, id, record);
         match self.disk.staging.rename_no_replace(&staged.name, dir, &record.name) {
             Ok(()) => {
-                let made = self.exposed_now(&staged, record);
+                let made = self.exposed_now(&staged, id, record);
                 self.placed_at(local, row, dir, made)
             }
             Err(error) => self.not_exposed(&staged, error, parent, &record.name),
@@ -131,7 +130,7 @@ impl Engine {
             return Ok(());
         };
         let dir = self.dir_step(row.parent)?;
-        let mut of = self.properties(&record.attributes)?;
+        let mut of = self.properties_of(id, record)?;
         let mut staged = self.stage_any(id, record).inspect_err(|why| {
             if let (WaitReason::Content(_), Some(basis)) = (why, large_content(&old_base.view.body))
             {
@@ -159,7 +158,7 @@ impl Engine {
         };
         if old_seen.stat.kind == Kind::Directory {
             self.note_intent(local, &new).inspect_err(|_| self.unstage(&staged))?;
-            return self.put_for_directory(local, new, (&dir, &staged), record);
+            return self.put_for_directory(local, new, (&dir, &staged), (id, record));
         }
         let cleared = self.clear_for_version((local, &row), (id, record), &staged.name);
         let held = match cleared.inspect_err(|_| self.unstage(&staged))? {
@@ -181,7 +180,7 @@ impl Engine {
         let was = new.base.as_ref().map(|base| base.view.place.clone());
         let displaced = staged.name.clone();
         let expected = out.is_surely(|out| old_seen.stat.same_content_hint(out));
-        let made = self.exposed_now(&staged, record);
+        let made = self.exposed_now(&staged, id, record);
         self.placed_at(local, new, &dir, made)?;
         let body = if expected { old_seen.body.clone() } else { None };
         let out = if let Found::Present(out) = out { out } else { old_seen.stat };
@@ -263,7 +262,7 @@ impl Engine {
         local: LocalId,
         new: Placed,
         (dir, staged): (&Dir, &Staged),
-        record: &Record,
+        (id, record): (FileId, &Record),
     ) -> Placing<()> {
         let name = &new.name;
         let removed = self.remove_directory(local, dir, name)?;
@@ -276,7 +275,7 @@ impl Engine {
         if let Err(error) = put {
             return self.not_exposed(staged, error, new.parent, name);
         }
-        let made = self.exposed_now(staged, record);
+        let made = self.exposed_now(staged, id, record);
         self.placed_at(local, new, dir, made)
     }
 

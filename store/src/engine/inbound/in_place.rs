@@ -166,7 +166,7 @@ impl Engine {
         }
         self.flush_journal()?;
         self.keep_former_version(written, staged);
-        self.exposed_now(staged, record);
+        self.exposed_now(staged, *id, record);
         placed
     }
 

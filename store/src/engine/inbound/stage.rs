@@ -164,8 +164,7 @@ impl Engine {
     /// from memory needs no name by which a start could tell the two apart. This saves a rename.
     pub(super) fn stage_new(&mut self, id: FileId, record: &Record) -> Result<Staged, WaitReason> {
         let Body::File { content, .. } = record.body else { return self.stage_any(id, record) };
-        let (properties, xattrs) =
-            (self.properties(&record.attributes)?, &record.attributes.xattrs);
+        let (properties, xattrs) = (self.properties_of(id, record)?, &record.attributes.xattrs);
         let Some(bytes) = self.inbound.incoming.get(id, content) else {
             return self.stage_any(id, record);
         };
@@ -184,7 +183,7 @@ impl Engine {
             return self.stage(id, record);
         }
         let name = staged_file_name(id, record, None);
-        let properties = self.properties(&record.attributes)?;
+        let properties = self.properties_of(id, record)?;
         let made = match self.disk.staging.mkdir(&name, 0o700) {
             Err(FolderError::Exists(_)) => {
                 // An earlier attempt left it.
@@ -206,7 +205,12 @@ impl Engine {
 
     /// Finishes a file that was moved from staging into the folder: a directory gets the rest of its mode. Returns its
     /// state.
-    pub(in crate::engine) fn exposed_now(&mut self, staged: &Staged, record: &Record) -> Stat {
+    pub(in crate::engine) fn exposed_now(
+        &mut self,
+        staged: &Staged,
+        id: FileId,
+        record: &Record,
+    ) -> Stat {
         if let Some(content) = staged.taken {
             // The content worker need not keep it any more.
             let author = record.author;
@@ -218,7 +222,7 @@ impl Engine {
         }
         let owner = Some(staged.stat.ids());
         // They were known when the directory was staged, in this turn.
-        let Ok(properties) = self.properties(&record.attributes) else { return staged.stat };
+        let Ok(properties) = self.properties_of(id, record) else { return staged.stat };
         match directory.set_own_properties(Properties { owner, ..properties }) {
             Ok(stat) => stat,
             Err(error) => {
@@ -234,7 +238,10 @@ impl Engine {
             return Xattrs::default();
         }
         match self.disk.staging.user_attributes(&staged.name, &staged.stat) {
-            Ok((found, _)) if !found.is_denied => self.with_lists(found).kept.xattrs,
+            Ok((found, _)) if !found.is_denied => {
+                let read = self.with_lists(found).kept.xattrs;
+                self.with_kept_names(read, wanted)
+            }
             // Without read permission, the attributes that were just set count as stored.
             _ => self.as_held(wanted),
         }
@@ -277,7 +284,7 @@ impl Engine {
                 .and_then(|()| self.disk.staging.symlink(&name, target)),
             other => other,
         };
-        let properties = self.properties(&record.attributes)?;
+        let properties = self.properties_of(id, record)?;
         made.and_then(|()| self.disk.staging.set_properties_ours(&name, properties))
             .map(|stat| Staged::new(name, stat))
             .map_err(WaitReason::Blocked)
@@ -291,7 +298,7 @@ impl Engine {
         size: u64,
     ) -> Result<Staged, WaitReason> {
         let name = staged_file_name(id, record, Some(content));
-        let properties = self.properties(&record.attributes)?;
+        let properties = self.properties_of(id, record)?;
         let xattrs = &record.attributes.xattrs;
         if let Some(bytes) = self.inbound.incoming.get(id, content) {
             return self.write_staged(name, NewFile { bytes: &bytes, properties, xattrs });

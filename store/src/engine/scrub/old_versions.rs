@@ -3,13 +3,13 @@
 use super::ROTTEN_MAX;
 use crate::content_id::ContentId;
 use crate::contents::{ContentCommand, FetchFailure};
-use crate::engine::disk::state_file::{self, Survives};
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 use crate::history_rows::HistoryFilter;
 use crate::name::Name;
 use crate::record::Body;
+use crate::state_file::{self, Survives};
 use crate::time::Time;
 
 /// The file of the state directory with the time of a power cut, until the objects that it may have damaged are read.

@@ -59,16 +59,18 @@ fn assert_owned_by(fleet: &Fleet, id: u32) {
 }
 
 #[test]
-fn files_keep_a_free_number_lose_a_taken_one_and_go_to_their_account() {
+fn files_lose_only_a_lent_number_and_go_to_their_account() {
     let Some((mut fleet, service)) = with_files(&[ROOT]) else { return };
     let entries = fleet.log_len();
-    let stages: [(&[_], _, _); 6] = [
+    let stages: [(&[_], _, _); 8] = [
         (&[ROOT], 1000, "no user alice (4 files kept as number 1000)"),
         (&[ROOT, BOB], 0, "no group alice (4 files given to root)"),
         (&[ROOT, BOB, ALICE], 2000, ""),
         (&[ROOT, ("alice", 3000)], 3000, ""),
         (&[ROOT], 3000, "--missing-account alice`"),
-        (&[ROOT, ("bob", 3000)], 1000, "kept as number 1000"),
+        (&[ROOT, ("bob", 3000)], 3000, "`pickbox rename-account alice bob`"),
+        (&[ROOT, ("bob", 3000), ALICE], 3000, "`pickbox rename-account --group alice bob`"),
+        (&[ROOT, ALICE], 2000, ""),
     ];
     for (accounts, id, problem) in stages {
         service.set_accounts(accounts);
@@ -92,6 +94,59 @@ fn accounts_that_change_while_the_daemon_is_stopped_are_followed() {
         assert_owned_by(&fleet, id);
         assert_eq!(fleet.hosts[0].read("d/f"), format!("edited for {id}"));
     }
+}
+
+/// Without notes, the rename happened before the upgrade from 0.4.0.
+#[test]
+fn a_renamed_account_keeps_its_files_and_their_next_versions() {
+    for has_notes in [true, false] {
+        let Some((mut fleet, _)) = with_files(&[ROOT, ALICE]) else { return };
+        fleet.stop(1);
+        if !has_notes {
+            fs::remove_file(fleet.hosts[1].state().join("stand-ins")).unwrap();
+        }
+        start_with(&mut fleet, &[ROOT, ("carol", 2000), BOB]);
+        assert!(
+            problems(&mut fleet).contains("the files of the user alice have the number of carol")
+        );
+        share(&mut fleet, 0, "d/f", "edited where alice has her name");
+        share(&mut fleet, 1, "d/g", "edited by carol");
+        fleet.hosts[0].write("d/new", "alice's own, in the group of the directory");
+        fleet.give_away(0, "d/new", (1000, 1000));
+        assert_owned_by(&fleet, 2000);
+        assert_eq!(fleet.owner(1, "d/new"), (0, 2000));
+    }
+}
+
+#[test]
+fn a_number_that_a_former_version_has_lent_is_taken_back() {
+    let Some((mut fleet, _)) = with_files(&[ROOT]) else { return };
+    fleet.stop(1);
+    fs::remove_file(fleet.hosts[1].state().join("stand-ins")).unwrap();
+    start_with(&mut fleet, &[ROOT]);
+    fleet.kill(1);
+    start_with(&mut fleet, &[ROOT, BOB]);
+    assert_owned_by(&fleet, 0);
+}
+
+#[test]
+fn a_renamed_account_keeps_its_acl_entries_and_those_that_a_directory_passes_on() {
+    let Some((mut fleet, service)) = with_files(&[ROOT, ALICE]) else { return };
+    fleet.set_list(0, "plain", ACCESS, &list(0o600, 6, (1000, 6)));
+    fleet.set_list(0, "d", DEFAULT, &list(0o700, 6, (1000, 6)));
+    service.set_accounts(&[ROOT, ("carol", 2000)]);
+    fleet.converge();
+    for (at, path) in [(0, "plain"), (1, "plain"), (0, "d/new"), (0, "apart")] {
+        share(&mut fleet, at, path, &format!("written on {at}"));
+    }
+    fleet.set_list(0, "apart", ACCESS, &list(0o600, 6, (1000, 6)));
+    let entries = fleet.log_len();
+    fleet.kill(1);
+    start_with(&mut fleet, &[ROOT, ("carol", 2000)]);
+    for (path, there) in [("plain", &[(2000, 6)][..]), ("d/new", &[(2000, 6)]), ("apart", &[])] {
+        assert_eq!([0, 1].map(|at| fleet.rights(at, path).0), [&[(1000, 6)], there], "{path}");
+    }
+    assert_eq!(fleet.log_len(), entries + 1, "only the entry that opens the new run");
 }
 
 #[test]
@@ -155,7 +210,7 @@ fn the_number_that_stands_for_a_missing_account_is_not_sent() {
 }
 
 #[test]
-fn a_number_without_a_name_is_taken_away_except_where_it_was_chosen() {
+fn a_number_without_a_name_stays_when_an_account_gets_it() {
     let Some((mut fleet, service)) = with_files(&[ROOT, ALICE]) else { return };
     fleet.give_away(0, "plain", (4444, 0));
     fleet.hosts[1].write("own", "unpacked here");
@@ -163,8 +218,8 @@ fn a_number_without_a_name_is_taken_away_except_where_it_was_chosen() {
     assert_eq!(problems(&mut fleet), "");
     service.set_accounts(&[ROOT, ALICE, ("carol", 4444)]);
     fleet.converge();
-    assert_eq!([fleet.owners("plain"), fleet.owners("own")], [[(4444, 0), (0, 0)], [(4444, 0); 2]]);
-    assert!(problems(&mut fleet).contains("no free user number 4444 (1 file given to root)"));
+    assert_eq!([fleet.owners("plain"), fleet.owners("own")], [[(4444, 0); 2]; 2]);
+    assert!(problems(&mut fleet).contains("`pickbox rename-account 4444 carol`"));
 }
 
 #[test]
@@ -261,9 +316,11 @@ fn acl_entries_follow_their_account_and_can_be_removed_afterwards() {
         let named = |fleet: &Fleet, at| {
             [fleet.rights(at, "plain").0, fleet.lists(at, "d").default.unwrap().users].concat()
         };
-        for (account, entries) in
-            [(ALICE, &[(2000, 6); 2][..]), (("bob", 2000), &[]), (("alice", 7), &[(7, 6); 2])]
-        {
+        for (account, entries) in [
+            (ALICE, &[(2000, 6); 2][..]),
+            (("bob", 2000), &[(2000, 6); 2]),
+            (("alice", 7), &[(7, 6); 2]),
+        ] {
             fleet.kill(1);
             start_with(&mut fleet, &[ROOT, account]);
             assert_eq!([named(&fleet, 0), named(&fleet, 1)], [&[(1000, 6); 2], entries]);

@@ -4,9 +4,9 @@ use rustix::fs::{XattrFlags, setxattr};
 
 use super::fleet::{Fleet, rel, share};
 use crate::agreed::level::Level;
-use crate::engine::disk::state_file::{self, Survives};
 use crate::engine::ports::{Answer, Query, Scope};
 use crate::hook_status::{HookState, HookStatus, REPORT_EVERY_MS};
+use crate::state_file::{self, Survives};
 
 fn applied(fleet: &mut Fleet) -> u64 {
     fleet.hosts[0].engine().index.position().index.get()

@@ -5,12 +5,14 @@ use std::io::Write;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use pickbox_raft::terminal::shell_word;
 use pickbox_tests::cluster::{Cluster, HookRunner, MirrorProcess};
 use pickbox_tests::needs::{ROOT, lacks};
 
 use super::owners::{await_owners, cluster, owner, with_accounts};
 use crate::failover::pinned::{serve, work};
 use crate::failover::services::stop;
+use crate::locks::{finish, start};
 use crate::support::scripts::change;
 
 /// Alice's number on the first host.
@@ -62,6 +64,57 @@ fn a_missing_account_is_a_problem_until_it_is_declared_and_gets_its_database() {
     }
     change(&cluster, 2, "pickbox sync");
     assert_eq!(owner(&cluster, 0, "app/db"), Some((ALICE, 0)));
+}
+
+/// The tables are mounted, so they are changed in place.
+fn rename_user(cluster: &Cluster, host: &str, old: &str, new: &str) {
+    let path = cluster.root().join(format!("{host}.passwd"));
+    let text =
+        fs::read_to_string(&path).unwrap().replace(&format!("\n{old}:"), &format!("\n{new}:"));
+    fs::File::options().write(true).open(path).unwrap().write_all(text.as_bytes()).unwrap();
+}
+
+/// Runs `rename-account` with the accounts of the first host.
+fn rename_account(cluster: &Cluster, code: i32, said: &str) {
+    let launcher = cluster.daemon(0).launcher.iter().map(shell_word).collect::<Vec<_>>().join(" ");
+    finish(
+        start(cluster, 0, &format!(r#"{launcher} "$P" rename-account $A alice carol >&2"#)),
+        code,
+        said,
+    );
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_renamed_account_keeps_its_files_everywhere_until_the_cluster_has_its_new_name() {
+    let Some(cluster) = with_files() else { return };
+    // The third host stands for one on which 0.5.0 has given the files to root.
+    add_user(&cluster, "host2", "carol", 33500);
+    add_user(&cluster, "host2", "bob", ALICE);
+    let mut mirror = MirrorProcess::new(&cluster, "edge", "app");
+    mirror.launcher = with_accounts(cluster.root(), "edge", &[("alice", 34500)]);
+    mirror.start(&[]);
+    let mirrored = || mirror.folder.join("f").metadata().map(|it| (it.uid(), it.len())).ok();
+    cluster.await_that("the mirror", |_| mirrored() == Some((34500, 4)));
+    rename_account(&cluster, 64, "no user carol");
+    for host in ["host0", "host1", "edge"] {
+        rename_user(&cluster, host, "alice", "carol");
+    }
+    cluster.await_that("the advice", |it| {
+        it.pickbox(0, &["status"]).0.contains("rename-account alice carol")
+    });
+    change(&cluster, 0, "echo two >>app/f; pickbox sync --mirrors");
+    await_owners(&cluster, "app/f", [(ALICE, 0), (32500, 0), (0, 0)]);
+    assert_eq!(mirrored(), Some((34500, 8)));
+    let service = serve(&cluster, 0);
+    work(&cluster, 0, "true");
+    rename_account(&cluster, 1, "Stop its service");
+    stop(service);
+    rename_account(&cluster, 0, "in 2 entries");
+    await_owners(&cluster, "app/f", [(ALICE, 0), (32500, 0), (33500, 0)]);
+    change(&cluster, 0, "pickbox rule unset /app writer; pickbox sync --mirrors");
+    cluster.await_problems(&[0, 1, 2], &[]);
+    assert_eq!(mirrored(), Some((34500, 8)));
 }
 
 #[test]

@@ -87,7 +87,7 @@ impl Engine {
         all.into_iter().flatten().min()
     }
 
-    fn save_stand_ins(&mut self) {
+    pub(super) fn save_stand_ins(&mut self) {
         if self.disk.owners.stand_ins.has_to_save()
             && let Ok(state) = self.disk.state.dir()
         {
@@ -118,7 +118,7 @@ impl Engine {
             .filter(|(used, it)| it.is_wrong && matches!(used, AccountUse::Listed { .. }));
         for (used, local) in wrong.map(|(used, it)| (used.clone(), it.local)).collect::<Vec<_>>() {
             stand_ins.end_listed(used.account(), local.id);
-            verdicts.close(used, Verdict { local, is_wrong: false });
+            verdicts.close(used, Verdict::right(local));
         }
         log::info!("event=owners_corrected");
         self.flush_journal()?;
@@ -238,6 +238,9 @@ impl Engine {
         let read = self.read_attributes_in(dir, name, &stat, Some(seen))?;
         let Attributes { mode, xattrs, .. } =
             self.seen(stat, None, Some(seen)).with(Some(read.attached)).attributes();
+        let present = dir.user_attributes(name, &stat)?.0.lists;
+        let kept =
+            self.disk.owners.kept_entries(&xattrs.lists(), &present).map_err(|_| Delay::Busy)?;
         let accounts = &mut self.disk.owners.accounts;
         if xattrs.lacks_names() || accounts.lists(&xattrs).is_err() {
             return Err(Delay::Busy);
@@ -252,7 +255,9 @@ impl Engine {
         }
         // A list that names nobody any more stays too: its removal would take several calls, and look like a user's.
         let mut here = |list: AccessList<Principal>| {
-            list.called(|kind, who| accounts.id_of(kind, who).ok().flatten())
+            list.called(|kind, who| {
+                kept.get(&(kind, who.clone())).copied().or(accounts.id_of(kind, who).ok().flatten())
+            })
         };
         let lists = Lists { access: access.map(&mut here), default: default.map(here) };
         Ok(dir.change_lists(name, &stat, mode, &lists)?)

@@ -104,6 +104,7 @@ impl Engine {
                 && self.disk.owners.accounts.owner_id(kind, account) == Ok(held)
             {
                 meant.set(kind, account.clone());
+                self.disk.owners.lend_if_new(kind, account, held);
             }
         }
         if meant == *owner {

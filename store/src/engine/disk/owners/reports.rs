@@ -14,6 +14,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::state::Engine;
 use crate::name::RelPath;
+use crate::owner::AccountKind;
 use crate::placed::LocalId;
 use crate::problem_kind::ProblemKind;
 use crate::why::{PendingWork, Reason, errno_words};
@@ -41,8 +42,29 @@ fn effect(used: &AccountUse) -> String {
     }
 }
 
+/// Why another account has the files of a use, and how to settle that.
+fn difference(used: &AccountUse, holder: &str) -> (String, String) {
+    let (kind, who) = used.account();
+    let flag = if kind == AccountKind::Group { "--group " } else { "" };
+    let (old, new) = (shell_word(bare(&who)), shell_word(holder));
+    let (what, otherwise) = match used {
+        AccountUse::Owner { .. } => ("files", "give them to the right account with chown"),
+        AccountUse::Listed { .. } => ("ACL entries", "create the account, and it gets them back"),
+    };
+    (
+        format!(
+            "the {what} of the {kind} {} have the number of {}",
+            bare(&who).escape_debug(),
+            holder.escape_debug()
+        ),
+        format!(
+            "if that is right, make the same change on all hosts, and run `pickbox rename-account {flag}{old} {new}`. Otherwise {otherwise}"
+        ),
+    )
+}
+
 impl Owners {
-    fn is_problem(&self, used: &AccountUse, verdict: Verdict) -> bool {
+    fn is_problem(&self, used: &AccountUse, verdict: &Verdict) -> bool {
         verdict.local.is_missing && !self.declared.iter().any(|it| it.covers(&used.account().1))
     }
 }
@@ -53,6 +75,7 @@ impl Engine {
         self.review_accounts();
         let (backlog, node) = (&self.disk.owners.backlog, &self.name);
         let mut alarms = Vec::from_iter(self.missing_accounts_alarm());
+        alarms.extend(self.changed_accounts_alarm());
         if backlog.uncorrected().any(|(_, delay)| matches!(delay, Delay::Failed(_))) {
             let text = format!(
                 "the owners or ACLs of some files on {node} cannot be corrected: run `pickbox status` there; its \
@@ -73,7 +96,8 @@ impl Engine {
     fn missing_accounts_alarm(&self) -> Option<Alarm> {
         let owners = &self.disk.owners;
         let mut missing: BTreeMap<_, BTreeMap<String, u64>> = BTreeMap::new();
-        for (used, _) in owners.verdicts.all().filter(|(used, it)| owners.is_problem(used, **it)) {
+        let problems = owners.verdicts.all().filter(|(used, it)| owners.is_problem(used, it));
+        for (used, _) in problems.filter(|(_, it)| it.holder.is_none()) {
             let (kind, who) = used.account();
             *missing.entry((who, kind)).or_default().entry(effect(used)).or_default() +=
                 owners.census.as_ref()?.count(used);
@@ -97,6 +121,24 @@ impl Engine {
         Some(Alarm::new(
             ProblemKind::AccountMissing,
             format!("{} has {}: {advice}", self.name, parts.join(", ")),
+        ))
+    }
+
+    fn changed_accounts_alarm(&self) -> Option<Alarm> {
+        let (owners, mut parts) = (&self.disk.owners, BTreeMap::new());
+        for (used, verdict) in
+            owners.verdicts.all().filter(|(used, it)| owners.is_problem(used, it))
+        {
+            if let Some(holder) = &verdict.holder {
+                parts.entry(used.account()).or_insert_with(|| difference(used, holder));
+            }
+        }
+        let parts =
+            parts.values().take(NAMED_MAX).map(|(what, advice)| format!("{what}: {advice}"));
+        let parts = parts.reduce(|all, next| format!("{all}; {next}"))?;
+        Some(Alarm::new(
+            ProblemKind::AccountMissing,
+            format!("the accounts of {} have changed, so {parts}", self.name),
         ))
     }
 
@@ -170,6 +212,12 @@ impl Engine {
                     format!("it is not corrected yet for the {kind} {}", bare(&who).escape_debug()),
                     None,
                 ),
+                Some(verdict @ Verdict { holder: Some(holder), .. })
+                    if owners.is_problem(&used, verdict) =>
+                {
+                    let (what, advice) = difference(&used, holder);
+                    (format!("on {}, {what}", self.name), Some(advice))
+                }
                 Some(verdict) if owners.is_problem(&used, verdict) => (
                     format!("{} has no {} (a file {})", self.name, who.lacked(kind), effect(&used)),
                     Some(self.account_advice(&BTreeSet::from([&who]))),

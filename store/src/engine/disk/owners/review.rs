@@ -9,7 +9,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::folder::{AccountUnknown, FolderError, LocalAccount, Properties, UNFINISHED_FILE};
 use crate::name::Name;
-use crate::owner::AccountKind;
+use crate::owner::{Account, AccountKind};
 use crate::placed::{LocalId, Placed};
 
 impl Owners {
@@ -84,7 +84,8 @@ impl Engine {
             let Owners { verdicts, backlog, .. } = &mut self.disk.owners;
             match judged {
                 Ok(verdict) => {
-                    if verdicts.close(used, verdict) && verdict.is_wrong {
+                    let is_wrong = verdict.is_wrong;
+                    if verdicts.close(used, verdict) && is_wrong {
                         backlog.search_after(Some(LocalId::ROOT));
                     }
                 }
@@ -94,11 +95,16 @@ impl Engine {
                         && matches!(used, AccountUse::Owner { held: 0, .. }) =>
                 {
                     let local = LocalAccount { id: Some(0), is_missing: true };
-                    verdicts.close(used.clone(), Verdict { local, is_wrong: false });
+                    verdicts.close(used.clone(), Verdict::right(local));
                     verdicts.open(used);
                 }
                 Err(_) => {}
             }
+        }
+        let Owners { verdicts, stand_ins, .. } = &mut self.disk.owners;
+        // A folder of root's files needs no notes.
+        if verdicts.is_complete() && verdicts.all().next().is_some() {
+            stand_ins.complete_loans();
         }
     }
 
@@ -109,22 +115,45 @@ impl Engine {
                 // Before that level, a list that names nobody is read as none.
                 let is_wrong = stand_ins.note_listed(*kind, who, accounts)?
                     && self.index.level() >= Level::RULES;
-                Ok(Verdict { local: accounts.local_principal(*kind, who)?, is_wrong })
-            }
-            AccountUse::Owner { kind, account, held } => {
-                let local = accounts.local_owner(*kind, account, *held)?;
-                let change = Renumbering { from: *held, to: local.id.unwrap_or(*held) };
-                if change.to == change.from || !self.can_give_to(*kind, change.to) {
-                    self.disk.owners.stand_ins.note_right_owner(*kind, account, *held);
-                    return Ok(Verdict {
-                        local: LocalAccount { id: Some(*held), ..local },
-                        is_wrong: false,
-                    });
+                let (local, mut holder) = (accounts.local_principal(*kind, who)?, None);
+                for number in stand_ins.listed_as(*kind, who).flatten().filter(|_| local.is_missing)
+                {
+                    holder = holder.or(accounts.other_holder(*kind, who, number)?);
                 }
-                self.disk.owners.stand_ins.note_owner(*kind, account, change);
-                Ok(Verdict { local, is_wrong: true })
+                Ok(Verdict { local, is_wrong, holder })
             }
+            AccountUse::Owner { kind, account, held } => self.judge_owner(*kind, account, *held),
         }
+    }
+
+    fn judge_owner(
+        &mut self,
+        kind: AccountKind,
+        account: &Account,
+        held: u32,
+    ) -> Result<Verdict, AccountUnknown> {
+        let Owners { accounts, stand_ins, .. } = &mut self.disk.owners;
+        let local = accounts.local_owner(kind, account, held)?;
+        let holder = accounts.other_holder(kind, &account.principal(), held)?;
+        if holder.is_some() && !stand_ins.may_take_back(kind, account, held) {
+            let local = LocalAccount { id: Some(held), is_missing: true };
+            return Ok(Verdict { holder, ..Verdict::right(local) });
+        }
+        let change = Renumbering { from: held, to: local.id.unwrap_or(held) };
+        let is_wrong = change.to != held && self.can_give_to(kind, change.to);
+        let stand_ins = &mut self.disk.owners.stand_ins;
+        if !local.is_missing {
+            stand_ins.end_loan(kind, account, change.to);
+        } else if is_wrong || stand_ins.lacks_loans() {
+            self.disk.owners.lend(kind, account, change.to);
+        }
+        let stand_ins = &mut self.disk.owners.stand_ins;
+        if !is_wrong {
+            stand_ins.note_right_owner(kind, account, held);
+            return Ok(Verdict::right(LocalAccount { id: Some(held), ..local }));
+        }
+        stand_ins.note_owner(kind, account, change);
+        Ok(Verdict { local, is_wrong, holder: None })
     }
 
     /// Whether files can get this number at all. They cannot on vfat, with root squash, or outside a user namespace's map.

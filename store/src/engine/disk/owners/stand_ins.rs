@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 use super::census::{AccountUse, Census};
 use crate::access_list::{AccessList, Principal};
 use crate::engine::databases::background::Background;
-use crate::engine::disk::state_file::{self, Survives};
 use crate::folder::{AccountUnknown, Accounts, Dir, FolderError};
 use crate::owner::{Account, AccountKind};
+use crate::state_file::{self, Survives};
 
 /// The file in the state directory that holds [`Notes`].
 const FILE: &str = "stand-ins";
@@ -46,12 +46,19 @@ impl Notes {
     }
 }
 
+/// The numbers that were given to files because their accounts were missing. Only these are taken back from an account
+/// that gets them later.
+type Loans = BTreeSet<(AccountKind, Account, u32)>;
+
 /// The notes, in memory and on the disk.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct StandIns {
     current: Notes,
     /// What the next run needs: `current`, and the corrections that are not synced yet.
     durable: Notes,
+    loans: Loans,
+    /// Whether the rows are from a version that did not note its loans, and have not all been judged since.
+    lacks_loans: bool,
     is_unsaved: bool,
     /// Whether a power cut may have undone corrections that the rows show.
     may_be_undone: bool,
@@ -61,17 +68,58 @@ pub(in crate::engine) struct StandIns {
 
 impl StandIns {
     pub(super) fn load(state: &Dir, had_power_cut: bool) -> Result<Self, FolderError> {
-        let notes: Notes = state_file::load(state, FILE)?.unwrap_or_default();
+        // The loans follow the notes, where 0.5.0 does not look for anything.
+        let whole: Option<(Notes, Loans)> = state_file::read(state, FILE).known()?.flatten();
+        let lacks_loans = whole.is_none();
+        let (notes, loans) = match whole {
+            Some(whole) => whole,
+            None => (state_file::load(state, FILE)?.unwrap_or_default(), Loans::new()),
+        };
         let has_corrections =
             !notes.owners.is_empty() || notes.listed.values().any(|it| it.len() > 1);
         let may_be_undone = had_power_cut && has_corrections;
-        Ok(Self { current: notes.clone(), durable: notes, may_be_undone, ..Self::default() })
+        Ok(Self {
+            current: notes.clone(),
+            durable: notes,
+            loans,
+            lacks_loans,
+            may_be_undone,
+            ..Self::default()
+        })
     }
 
     /// Compares the notes with the accounts that the rows use at the start.
     pub(super) fn resume(&mut self, census: &Census) {
         let listed = census.all().filter(|used| matches!(used, AccountUse::Listed { .. }));
         self.current.keep_listed(listed.map(AccountUse::account).collect());
+    }
+
+    /// Files get this number because their account is missing.
+    pub(super) fn lend(&mut self, kind: AccountKind, account: &Account, id: u32) {
+        self.is_unsaved |= self.loans.insert((kind, account.clone(), id));
+    }
+
+    /// The account has this number itself.
+    pub(super) fn end_loan(&mut self, kind: AccountKind, account: &Account, id: u32) {
+        self.is_unsaved |= self.loans.remove(&(kind, account.clone(), id));
+    }
+
+    /// Whether the files of an account may be taken from another one that has got their number: it was lent, or their
+    /// correction had begun while it was free.
+    pub(super) fn may_take_back(&self, kind: AccountKind, account: &Account, id: u32) -> bool {
+        let mut begun = self.current.owners.get(&(kind, account.clone())).into_iter().flatten();
+        self.loans.contains(&(kind, account.clone(), id))
+            || begun.any(|it| it.from != it.to && [it.from, it.to].contains(&id))
+    }
+
+    /// Whether any number of a missing account may have been lent without a note.
+    pub(super) fn lacks_loans(&self) -> bool {
+        self.lacks_loans
+    }
+
+    /// All numbers that the rows have were judged, so each loan has its note.
+    pub(super) fn complete_loans(&mut self) {
+        self.is_unsaved |= std::mem::take(&mut self.lacks_loans);
     }
 
     /// Whether a file of this account still belongs to it after its number has changed so.
@@ -115,7 +163,7 @@ impl StandIns {
     }
 
     /// Notes the number that new ACL entries for an account get, and returns whether earlier ones must be corrected. Those
-    /// of a missing account keep their number while it is free.
+    /// of a missing account keep their number.
     pub(super) fn note_listed(
         &mut self,
         kind: AccountKind,
@@ -133,19 +181,15 @@ impl StandIns {
         self.is_unsaved |= self.durable.listed.entry(key.clone()).or_default().insert(id);
         let numbers = self.current.listed.entry(key).or_default();
         numbers.insert(id);
-        if id.is_some() {
-            return Ok(is_unrecorded || numbers.len() > 1);
-        }
-        for former in numbers.iter().flatten() {
-            if accounts.id_of(kind, &Principal::Number(*former))?.is_none() {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        Ok(id.is_some() && (is_unrecorded || numbers.len() > 1))
     }
 
     /// The numbers that the ACL entries for an account may have.
-    fn listed_as(&self, kind: AccountKind, who: &Principal) -> impl Iterator<Item = Option<u32>> {
+    pub(super) fn listed_as(
+        &self,
+        kind: AccountKind,
+        who: &Principal,
+    ) -> impl Iterator<Item = Option<u32>> {
         self.current.listed.get(&(kind, who.clone())).into_iter().flatten().copied()
     }
 
@@ -246,7 +290,12 @@ impl StandIns {
             }
         }
         if self.is_unsaved {
-            match state_file::save(state, FILE, &self.durable, Survives::PowerCut) {
+            let saved = if self.lacks_loans {
+                state_file::save(state, FILE, &self.durable, Survives::PowerCut)
+            } else {
+                state_file::save(state, FILE, &(&self.durable, &self.loans), Survives::PowerCut)
+            };
+            match saved {
                 Ok(()) => self.is_unsaved = false,
                 Err(error) => log::warn!("event=stand_ins_not_saved error=\"{error}\""),
             }
@@ -285,7 +334,17 @@ mod tests {
         assert!(must_correct(&mut first, ("alice", 2000)));
         assert!(!first.is_saved(), "the correction waits for its note");
         assert!(must_correct(&mut start(&first.durable), ("alice", 2000)), "it may be unfinished");
-        assert!(must_correct(&mut start(&first.durable), ("bob", 2000)), "bob must not get them");
+        assert!(must_correct(&mut start(&first.durable), ("alice", 3000)), "they follow alice");
+    }
+
+    #[test]
+    fn the_former_version_reads_the_notes_and_its_own_have_no_loans() {
+        let mut notes = Notes::default();
+        notes.unrecorded.insert((AccountKind::User, Principal::Number(7)));
+        let loans = Loans::from([(AccountKind::User, Account::new("alice".into(), 7).unwrap(), 7)]);
+        let [former, whole] = [state_file::encode(&notes), state_file::encode(&(&notes, loans))];
+        assert_eq!(state_file::decode::<(Notes, Loans)>(&former.unwrap()), None);
+        assert_eq!(state_file::decode(&whole.unwrap()), Some(notes));
     }
 
     proptest! {

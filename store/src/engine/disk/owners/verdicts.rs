@@ -17,11 +17,20 @@ const FULL_REVIEW_MS: u64 = 600_000;
 const PATIENCE_MS: u64 = 2_000;
 
 /// The state of one use.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Verdict {
     pub(super) local: LocalAccount,
     /// Whether its files have to be corrected.
     pub(super) is_wrong: bool,
+    /// The other account that has their number now, and keeps them.
+    pub(super) holder: Option<String>,
+}
+
+impl Verdict {
+    /// The files have the numbers that they should have.
+    pub(super) fn right(local: LocalAccount) -> Self {
+        Self { local, is_wrong: false, holder: None }
+    }
 }
 
 /// The verdicts on all uses of the census.
@@ -42,8 +51,8 @@ pub(super) struct Verdicts {
 }
 
 impl Verdicts {
-    pub(super) fn get(&self, used: &AccountUse) -> Option<Verdict> {
-        self.known.get(used).copied()
+    pub(super) fn get(&self, used: &AccountUse) -> Option<&Verdict> {
+        self.known.get(used)
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = (&AccountUse, &Verdict)> {
@@ -64,7 +73,7 @@ impl Verdicts {
         } else {
             self.watched.remove(&used);
         }
-        self.known.insert(used, verdict) != Some(verdict)
+        self.known.insert(used, verdict.clone()) != Some(verdict)
     }
 
     pub(super) fn forget(&mut self, used: &AccountUse) {

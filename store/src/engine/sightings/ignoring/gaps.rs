@@ -9,12 +9,12 @@ use super::Lost;
 use super::departed::FormerPath;
 use super::departures::{MovedBy, Pinning, Search, joined};
 use super::pins::{DirectoryKey, HOME_MS};
-use crate::engine::disk::state_file::{self, Survives};
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::folder::Kind;
 use crate::name::{DEPTH_MAX, Name, RelPath};
 use crate::placed::{LocalId, Placed};
+use crate::state_file::{self, Survives};
 
 /// The file in the state directory. Like the pins, it is written before the rows that rely on it.
 const GAPS_FILE: &str = "ignored-gaps";

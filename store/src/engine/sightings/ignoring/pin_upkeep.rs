@@ -6,7 +6,6 @@ use std::sync::Arc;
 use pickbox_raft::terminal::shell_word;
 
 use crate::agreed::level::Level;
-use crate::engine::disk::state_file::{self, Survives};
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::ignoring::departures::Pinning;
 use crate::engine::sightings::ignoring::pins::{
@@ -19,6 +18,7 @@ use crate::ignored::line_for;
 use crate::name::{Name, RelPath};
 use crate::placed::LocalId;
 use crate::rules::{Assignment, Unignoring};
+use crate::state_file::{self, Survives};
 
 /// The file in the state directory. The index would not do: a kill loses its latest changes, but not the rows.
 const PINS_FILE: &str = "ignored";

@@ -269,7 +269,7 @@ impl Pins {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::disk::state_file::{decode, encode};
+    use crate::state_file::{decode, encode};
 
     fn rel(path: &str) -> RelPath {
         RelPath::new(path.as_bytes()).unwrap()

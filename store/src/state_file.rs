@@ -8,25 +8,31 @@ use crate::name::Name;
 
 /// What a new version of a file has to survive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::engine) enum Survives {
+pub enum Survives {
+    /// The end of the process.
     Kill,
+    /// The loss of what is not synced.
     PowerCut,
 }
 
 /// The bytes of a file with this value.
-pub(in crate::engine) fn encode(value: &impl Serialize) -> Option<Vec<u8>> {
+pub fn encode(value: &impl Serialize) -> Option<Vec<u8>> {
     let body = postcard::to_allocvec(value).ok()?;
     Some([crc32fast::hash(&body).to_le_bytes().as_slice(), &body].concat())
 }
 
 /// The value in such bytes; `None` if they are damaged.
-pub(in crate::engine) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+#[must_use]
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let (sum, body) = bytes.split_first_chunk()?;
     postcard::from_bytes(body).ok().filter(|_| u32::from_le_bytes(*sum) == crc32fast::hash(body))
 }
 
 /// The value in a file: the default if there is no such file, and `None` if it is damaged.
-pub(in crate::engine) fn load<T: DeserializeOwned + Default>(
+///
+/// # Errors
+/// If it is unknown whether the file exists.
+pub fn load<T: DeserializeOwned + Default>(
     state: &Dir,
     name: &str,
 ) -> Result<Option<T>, FolderError> {
@@ -34,7 +40,7 @@ pub(in crate::engine) fn load<T: DeserializeOwned + Default>(
 }
 
 /// The value in a file, which is `None` if its bytes are damaged or cannot be read.
-pub(in crate::engine) fn read<T: DeserializeOwned>(state: &Dir, name: &str) -> Found<Option<T>> {
+pub fn read<T: DeserializeOwned>(state: &Dir, name: &str) -> Found<Option<T>> {
     Found::from(state.open_read(&Name::made(name.into()))).map(|file| {
         let size = usize::try_from(file.stat().ok()?.size).ok()?;
         decode(&file.read_up_to(size).ok()?)
@@ -42,7 +48,10 @@ pub(in crate::engine) fn read<T: DeserializeOwned>(state: &Dir, name: &str) -> F
 }
 
 /// Replaces a file in one step.
-pub(in crate::engine) fn save(
+///
+/// # Errors
+/// If it cannot be written or synced.
+pub fn save(
     state: &Dir,
     name: &str,
     value: &impl Serialize,
