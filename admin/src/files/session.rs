@@ -14,7 +14,7 @@ use pickbox_types::name::RelPath;
 use pickbox_types::once::{KeyClaim, KeyHash};
 use pickbox_types::record::Body;
 
-use super::past::{ChangesReport, SnapshotList, TreeReport};
+use super::past::{ChangesReport, SnapshotList, SnapshotsReport, TreeReport};
 use super::refused::refused;
 use super::report::watch_lines;
 use super::{
@@ -591,7 +591,7 @@ fn send_past(answer: PastAnswer) -> Next {
         PastAnswer::NotedChanges(page) => send_json(&ChangesReport::from(page)),
         PastAnswer::IsForgotten(is_forgotten) => send_json(&is_forgotten),
         PastAnswer::ForgottenInSnapshots(all) => send_json(&all),
-        PastAnswer::Snapshots(set) => send_json(&SnapshotList::from(set)),
+        PastAnswer::Snapshots(set) => send_json(&SnapshotsReport::from(SnapshotList::from(set))),
     }
 }
 

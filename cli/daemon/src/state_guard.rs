@@ -53,7 +53,7 @@ impl StateAlarm {
             .filter(|it| it.order != ServiceOrder::Removed)
             .find_map(|it| it.name.as_ref())?;
         let exposure = Exposure::find(&self.folder, &self.folder.join(SERVICES), &self.trusted)?;
-        Some(Alarm::new(ProblemKind::ServiceExposed, exposure.problem(name)))
+        Some(Alarm::new(ProblemKind::StateAtRisk, exposure.problem(name)))
     }
 
     /// Returns whether it is another one than before.

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 macro_rules! problem_kinds {
     ($($(#[$attribute:meta])* $kind:ident = $word:literal,)*) => {
         /// What is wrong. It is sent as its word, so versions that know different kinds understand each other.
+        ///
+        /// Programs match on all its variants, so it gets no further ones: a new problem takes the nearest kind.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
         #[serde(from = "String", into = "&str")]
         pub enum ProblemKind {
@@ -42,7 +44,7 @@ problem_kinds! {
     Joining = "joining",
     /// The folder was removed, moved or unmounted.
     FolderMissing = "folder-missing",
-    /// The state directory was moved, or other users can access it.
+    /// The state directory was moved, or other users can access it or the data of a service.
     StateAtRisk = "state-at-risk",
     /// The folder had other files when the node joined.
     ExistingFiles = "existing-files",
@@ -92,14 +94,10 @@ problem_kinds! {
     HistoryFilling = "history-filling",
     /// Files stay ignored on the node, although their rule is gone.
     StillIgnored = "still-ignored",
-    /// An ignore file cannot be decoded, so the new files below it are not replicated.
-    IgnoreUndecodable = "ignore-undecodable",
     /// Changes below a directory of another writer were set aside on the node.
     SetAside = "set-aside",
     /// The node is the writer of a service whose directory it does not replicate.
     ServiceUnreplicated = "service-unreplicated",
-    /// Other accounts of the node's host can get at the data of a service.
-    ServiceExposed = "service-exposed",
     /// The writer of a directory is no member.
     WriterMissing = "writer-missing",
     /// No host runs a service of `pickbox own`.

@@ -7,6 +7,7 @@
 //! any other change gets no answer, the client returns [`FileError::Unknown`]: the change may have been made.
 
 mod error;
+mod later;
 mod node;
 mod past;
 mod pausing;
@@ -520,7 +521,7 @@ fn not_changed(error: FileError) -> FileError {
 }
 
 fn parse<T: DeserializeOwned>(json: &str) -> Result<T, FileError> {
-    serde_json::from_str(json).map_err(|error| FileError::Answer(error.to_string()))
+    later::from_str(json).map_err(|error| FileError::Answer(error.to_string()))
 }
 
 fn index_of(answer: &str) -> Result<Index, FileError> {

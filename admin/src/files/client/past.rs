@@ -15,7 +15,7 @@ use pickbox_types::snapshots::SnapshotChange;
 
 use super::{Client, FileError, parse, wide};
 use crate::files::FileCommand;
-use crate::files::past::{ChangesReport, SnapshotList, TreeReport};
+use crate::files::past::{ChangesReport, SnapshotList, SnapshotsReport, TreeReport};
 use crate::protocol::refusal::Code;
 
 fn invalid(what: &str) -> FileError {
@@ -253,7 +253,7 @@ impl Client {
     /// # Errors
     /// See [`Client::moment`].
     pub fn snapshots(&mut self, freshness: Freshness) -> Result<SnapshotList, FileError> {
-        parse(&self.ask_past(PastQuery::Snapshots, freshness)?)
+        parse::<SnapshotsReport>(&self.ask_past(PastQuery::Snapshots, freshness)?).map(Into::into)
     }
 
     /// Creates, deletes or schedules snapshots. Returns the index that a new one has.

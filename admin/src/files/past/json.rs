@@ -9,7 +9,9 @@ use pickbox_types::past::{ChangeNote, ChangePage, NotedPage, PastChange, PastEnt
 use pickbox_types::record::{Attributes, Body, FileId};
 use pickbox_types::requests::Availability;
 use pickbox_types::restoring::{FileData, JobMark};
-use pickbox_types::snapshots::{NamedSnapshot, Schedule, SnapshotSet, SnapshotTime};
+use pickbox_types::snapshots::{
+    NamedSnapshot, Schedule, SnapshotKind, SnapshotName, SnapshotSet, SnapshotTime,
+};
 use pickbox_types::time::Time;
 use pickbox_types::xattr::Xattrs;
 use serde::{Deserialize, Serialize};
@@ -314,6 +316,38 @@ pub struct SnapshotList {
     /// The kept cuts, the oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cuts: Vec<SnapshotTime>,
+}
+
+/// That answer as it is sent. A client of 0.4.0 does not know the kind `held`, so pins travel as manual snapshots.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct SnapshotsReport {
+    snapshots: Vec<NamedSnapshot>,
+    schedule: Schedule,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    cuts: Vec<SnapshotTime>,
+    /// The names of those that pin a cut.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pins: Vec<SnapshotName>,
+}
+
+impl From<SnapshotList> for SnapshotsReport {
+    fn from(SnapshotList { mut snapshots, schedule, cuts }: SnapshotList) -> Self {
+        let mut pins = Vec::new();
+        for snapshot in snapshots.iter_mut().filter(|it| it.kind == SnapshotKind::Held) {
+            snapshot.kind = SnapshotKind::Manual;
+            pins.push(snapshot.name.clone());
+        }
+        Self { snapshots, schedule, cuts, pins }
+    }
+}
+
+impl From<SnapshotsReport> for SnapshotList {
+    fn from(SnapshotsReport { mut snapshots, schedule, cuts, pins }: SnapshotsReport) -> Self {
+        for snapshot in snapshots.iter_mut().filter(|it| pins.contains(&it.name)) {
+            snapshot.kind = SnapshotKind::Held;
+        }
+        Self { snapshots, schedule, cuts }
+    }
 }
 
 impl From<SnapshotSet> for SnapshotList {

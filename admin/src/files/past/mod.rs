@@ -13,6 +13,7 @@
 mod json;
 mod lines;
 
+pub(crate) use json::SnapshotsReport;
 pub(super) use json::{AttributesReport, ChangesReport, TreeReport};
 pub use json::{ChangeReport, OwnerReport, SnapshotList, StateReport};
 pub(super) use lines::{arguments, parse, word};

@@ -18,8 +18,24 @@ macro_rules! variants {
     };
 }
 
+/// `Type { field ... };`: the struct has no other fields.
+macro_rules! all_fields {
+    ($($type:ident { $($field:ident)* };)*) => {
+        $(const _: fn(&$type) = |$type { $($field: _),* }| {};)*
+    };
+}
+
+/// `Type { Variant ... };`: the enum has no other variants.
+macro_rules! all_variants {
+    ($($type:ident { $($variant:ident)* };)*) => {
+        $(const _: fn(&$type) = |($($type::$variant { .. })|*)| {};)*
+    };
+}
+
 #[path = "../../../interfaces/codes.rs"]
 mod codes;
+#[path = "../../../interfaces/complete_types.rs"]
+mod complete_types;
 #[path = "../../../interfaces/file_client.rs"]
 mod file_client;
 #[path = "../../../interfaces/raft_core.rs"]

@@ -68,7 +68,7 @@ impl Engine {
                  as UTF-8. `pickbox status` there names it in its `ignore` lines",
                 self.name
             );
-            Alarm::new(ProblemKind::IgnoreUndecodable, text)
+            Alarm::new(ProblemKind::StillIgnored, text)
         })
     }
 }
