@@ -9,6 +9,7 @@
 //! and where their directories are.
 
 pub mod encoding;
+pub mod work_files;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -91,6 +92,12 @@ impl RuleRef {
         Self::undecodable(RelPath::root())
     }
 
+    /// Stands for the built-in rule about [`work_files`].
+    #[must_use]
+    pub fn of_work_files() -> Self {
+        Self { file: RelPath::root(), line: 1, pattern: String::new() }
+    }
+
     /// Stands for the rules of a file that cannot be decoded.
     fn undecodable(file: RelPath) -> Self {
         Self { file, line: Self::NO_LINE, pattern: String::new() }
@@ -117,6 +124,9 @@ impl fmt::Display for RuleRef {
                 f.write_str("a rule that this host has no record of")
             }
             Self::NO_LINE => write!(f, "{}, which could not be decoded", self.file),
+            _ if self.file.is_root() => {
+                f.write_str("the built-in rule for the work files of dpkg and rpm")
+            }
             line => write!(f, "{}:{line} '{}'", self.file, inert(&self.pattern)),
         }
     }
@@ -341,6 +351,12 @@ fn add_line(lines: &mut Vec<PatternLine>, line: &[u8], start: usize) -> Result<(
     Ok(())
 }
 
+/// The names of a path below a directory.
+fn names_below<'a>(dir: &RelPath, path: &'a RelPath) -> Vec<&'a [u8]> {
+    let start = if dir.is_root() { 0 } else { dir.as_bytes().len() + 1 };
+    path.as_bytes().get(start..).unwrap_or_default().split(|byte| *byte == b'/').collect()
+}
+
 /// All rules of a folder, by the directory that they apply to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ignored {
@@ -433,14 +449,24 @@ impl Ignored {
         rules.is_some_and(|rules| matches!(rules.decoding, Decoding::Converted(_)))
     }
 
+    /// Whether a line with `!` names a path, in a way that does not fit every name: `!*/` says nothing about this one.
+    #[must_use]
+    pub fn includes(&self, path: &RelPath, is_dir: bool) -> bool {
+        let Some((parent, _)) = path.split() else { return false };
+        let is_named = |at: &RelPath| {
+            let mut above = self.files().filter(|(dir, _)| parent.is_within(dir));
+            above.any(|(dir, rules)| {
+                matches!(rules.of(&names_below(dir, at), is_dir), Match::Whitelist)
+            })
+        };
+        is_named(path) && !is_named(&parent.join(&Name::made("\u{1}".to_owned())))
+    }
+
     /// The rule that ignores an entry whose parent directories `above` are not ignored.
     fn rule_of(&self, above: &[RelPath], at: &RelPath, is_dir: bool) -> Option<RuleRef> {
         for dir in above.iter().rev() {
             let Some(rules) = self.files.get(dir) else { continue };
-            let cut = if dir.is_root() { 0 } else { dir.as_bytes().len() + 1 };
-            let below = at.as_bytes().get(cut..).unwrap_or_default();
-            let below: Vec<_> = below.split(|byte| *byte == b'/').collect();
-            match rules.of(&below, is_dir) {
+            match rules.of(&names_below(dir, at), is_dir) {
                 Match::None => {}
                 // Taken back: as if no line had matched, and nothing further up is asked.
                 Match::Whitelist => return None,

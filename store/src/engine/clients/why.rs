@@ -15,6 +15,7 @@ use crate::engine::state::Engine;
 use crate::folder::{self, Found};
 use crate::history_rows::{HistoryFilter, Reason as Ended};
 use crate::ignored::IGNORE_FILE;
+use crate::ignored::RuleRef;
 use crate::lease::Lease;
 use crate::name::RelPath;
 use crate::placed::LocalId;
@@ -23,6 +24,10 @@ use crate::why::{
     Agreed, Deleted, Disk, FileOnDisk, Kind, NodeFacts, REASONS_MAX, Reason, RuleLine,
     VersionSummary, WhyReport,
 };
+
+/// Why a work file is not replicated.
+const WORK_FILE: &str =
+    "it is a work file of dpkg or rpm. A line such as !*.dpkg-new in .pickboxignore replicates it";
 
 impl Engine {
     /// Accepts a request for a report about a path.
@@ -116,7 +121,10 @@ impl Engine {
             reasons.push(Reason::SideFile);
         }
         let is_directory = stat.is_surely(|stat| stat.kind == folder::Kind::Directory);
-        if let Some(rule) = self.ignored_here(path, is_directory)? {
+        let rule = self.ignored_here(path, is_directory)?;
+        if rule == Some(RuleRef::of_work_files()) {
+            reasons.push(Reason::Refused(WORK_FILE.to_owned()));
+        } else if let Some(rule) = rule {
             let file =
                 if rule.file.is_root() { IGNORE_FILE.to_owned() } else { rule.file.to_string() };
             let line = if rule.is_presumed() { 0 } else { rule.line.into() };

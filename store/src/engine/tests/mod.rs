@@ -72,5 +72,6 @@ mod swaps_under_kills;
 mod symlink_races;
 mod tools;
 mod versions;
+mod work_files;
 mod writers;
 mod xattrs;

@@ -1,4 +1,5 @@
 //! Common programs in the folder: `docs/reference/programs.md`.
 
 mod editors;
+mod packages;
 mod tools;

@@ -107,12 +107,15 @@ impl Engine {
         path: &RelPath,
         seen: &observation::Seen,
     ) -> Result<bool, Fatal> {
-        if self.sightings.ignoring.is_empty() {
-            return Ok(false);
-        }
         if !matches!(seen, observation::Seen::Gone | observation::Seen::ParentGone) {
             let is_dir = matches!(seen, observation::Seen::Directory(_));
             return Ok(self.ignored_here(path, is_dir)?.is_some());
+        }
+        if self.is_work_file(path, false)? {
+            return Ok(true);
+        }
+        if self.sightings.ignoring.is_empty() {
+            return Ok(false);
         }
         self.check_pins_soon();
         // Only its row says whether it was a directory.
@@ -158,14 +161,14 @@ impl Engine {
         id: LocalId,
         row: &Placed,
     ) -> Result<bool, Fatal> {
-        if self.sightings.ignoring.is_empty() {
-            return Ok(false);
-        }
         let Some(path) = self.path_of_row(id)? else { return Ok(false) };
         let below = self.dir(row.parent).and_then(|dir| dir.open_dir(&row.name));
         let Ok(below) = below else { return Ok(false) };
         // A user may remove it at any moment.
         let Found::Present(names) = below.names() else { return Ok(false) };
+        if names.is_empty() && self.sightings.ignoring.is_empty() {
+            return Ok(false);
+        }
         for name in names {
             let Found::Present(stat) = below.look(&name) else { return Ok(false) };
             let is_dir = stat.kind == Kind::Directory;
@@ -202,9 +205,6 @@ impl Engine {
         parent: LocalId,
         name: &Name,
     ) -> Result<bool, Fatal> {
-        if self.sightings.ignoring.is_empty() {
-            return Ok(false);
-        }
         match error {
             FolderError::Exists(_) if self.kept_at(parent, name)?.is_some() => Ok(true),
             FolderError::Exists(_) => {

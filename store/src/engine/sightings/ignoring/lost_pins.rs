@@ -135,6 +135,7 @@ impl Engine {
         let is_directory = kind == Kind::Directory;
         if !self.protects_ignored()
             || is_own(path)
+            || self.is_work_file(path, is_directory)?
             || self.sightings.ignoring.here.certainly_by(path, is_directory).is_some()
             // This host's changes there are set aside, and never sent.
             || self.writers.fence_at(path, Reach::Entry).is_some()

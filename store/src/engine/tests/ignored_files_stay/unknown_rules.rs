@@ -168,12 +168,12 @@ fn an_undecodable_file_keeps_new_files_at_home_until_it_is_repaired() {
         share(&mut fleet, 0, path, text);
     }
     assert_eq!(fleet.hosts[1].tree().into_keys().collect::<Vec<_>>(), [TOP_RULES, "known"]);
-    assert!(has_alarm(&mut fleet, ProblemKind::IgnoreUndecodable));
+    assert!(has_alarm(&mut fleet, ProblemKind::StillIgnored));
     assert!(!fleet.told.iter().any(|(_, told)| matches!(told, ContentCommand::Offer(_))));
     assert_eq!(fleet.hosts[1].read("known"), "two");
     save_rules(&mut fleet, b"key\n");
     assert_eq!(["key", "page", "large"].map(|it| is_in_log(&mut fleet, it)), [false, true, true]);
-    assert!(!has_alarm(&mut fleet, ProblemKind::IgnoreUndecodable));
+    assert!(!has_alarm(&mut fleet, ProblemKind::StillIgnored));
     assert_eq!(fleet.hosts[0].engine().store_status().unwrap().left_out, 0);
 }
 
