@@ -115,6 +115,13 @@ impl Watcher {
         self.cuts.has(&path) && !is_ignore_file(&key.name)
     }
 
+    /// Notes for the next cut that a file was deleted.
+    pub(crate) fn mark_deletion_for_cut(&mut self, key: &Key, now: Instant) {
+        if let Some(path) = self.path_for_cuts(key) {
+            self.cuts.mark(&path, CutMark::DELETED, now);
+        }
+    }
+
     /// Passes the marks on if they are due.
     pub(crate) fn step_cut_marks(&mut self, now: Instant) {
         if self.cuts.due.is_some_and(|due| due <= now) {

@@ -142,6 +142,7 @@ impl Watcher {
         }
         if mask.contains(EventMask::DELETE) {
             self.report_if_unseen(&key);
+            self.mark_deletion_for_cut(&key, now);
         }
         if mask.contains(EventMask::MOVED_FROM) {
             let hint = self.dirty.hint(&key);

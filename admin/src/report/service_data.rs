@@ -107,8 +107,8 @@ fn open_files(status: &WriterStatus, writer: &WriterProgress) -> Option<Problem>
     };
     let text = format!(
         "the service in {} keeps {files}. Standbys get open files late and out of step with the others, so the service \
-         may lose data or fail to start after a takeover: add logs and files that it can rebuild to .pickboxignore, \
-         and keep other data in SQLite",
+         may lose data or fail to start after a takeover: turn its cuts on. Without cuts, keep its data in SQLite, and add \
+         only caches and text logs to .pickboxignore",
         status.directory
     );
     let (names, count) = (writer.open_files.join(", "), writer.open_count);

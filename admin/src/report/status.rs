@@ -162,7 +162,7 @@ pub struct BusyPath {
     /// Bytes replicated for it in the last hour, at least.
     pub bytes_per_hour: u64,
     /// The line that ignores it, for `.pickboxignore` at the top of the folder. None if no line can express the
-    /// name.
+    /// name, and for a database or a file of a service.
     pub ignore_line: Option<String>,
 }
 

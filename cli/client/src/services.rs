@@ -4,8 +4,11 @@ use pickbox_admin::client::Target;
 use pickbox_admin::{Code, services};
 use pickbox_host::exit::CliError;
 use pickbox_store::name::RelPath;
+use pickbox_store::pattern::Pattern;
 use pickbox_store::requests::Freshness;
+use pickbox_store::rules::{Rule, RuleSet};
 use pickbox_store::services::{ServiceAction, ServiceChange, ServiceRecord};
+use pickbox_store::why::RuleLine;
 
 use crate::ask::{ask_ok, parse};
 
@@ -33,6 +36,26 @@ pub fn fetch_service(
     freshness: Freshness,
 ) -> Result<Option<ServiceRecord>, CliError> {
     Ok(fetch_services(target, freshness)?.into_iter().find(|it| it.directory == *directory))
+}
+
+/// The rules of the folder that this version knows. There are none below level 8.
+///
+/// # Errors
+/// If the node cannot be reached, or refuses.
+pub fn fetch_rules(target: &Target) -> Result<RuleSet, CliError> {
+    let lines: Vec<RuleLine> = match ask_ok(target, "LOCAL RULE LIST json") {
+        Err(error) if matches!(error.code(), Some(Code::UnknownCommand | Code::BadRequest)) => {
+            Vec::new()
+        }
+        answer => parse(&answer?)?,
+    };
+    let rule = |RuleLine { pattern, key, value }| {
+        Some(Rule {
+            pattern: Pattern::parse(&pattern).ok()?,
+            assignment: format!("{key}={value}").parse().ok()?,
+        })
+    };
+    Ok(lines.into_iter().filter_map(rule).collect::<Vec<_>>().into())
 }
 
 /// Changes a service. It does not wait for the supervisors.

@@ -20,10 +20,10 @@ use pickbox_store::engine::ports::{FolderCondition, PeerReport, StoreStatus};
 use pickbox_store::ignored::line_for;
 use pickbox_store::mirror_contact::{self, MirrorContact};
 use pickbox_store::mirror_status::{self, MirrorStatus};
-use pickbox_store::name::RelPath;
 use pickbox_store::node_status::{NodeStatus, Watcher};
 use pickbox_store::owner::AccountMapping;
 use pickbox_store::service_lag::{OPEN_NAMED_MAX, ServiceProgress};
+use pickbox_store::status::BusyFile;
 use pickbox_watch::{Ask, Counts, HotPolicy};
 
 use crate::member_admin::{alarms, member_report, stalled};
@@ -172,7 +172,7 @@ fn report(
         waiting: waiting(store, watch),
         ignoring: store.ignoring.clone(),
         hindered: store.hindered.clone(),
-        busiest: store.busiest.iter().map(|(path, bytes)| busy_path(path, *bytes)).collect(),
+        busiest: store.busiest.iter().map(busy_path).collect(),
         alarms: alarm::messages(alarms),
         notices: [watched(|counts| &counts.notices), store.notices.clone()].concat(),
         upgrade: None,
@@ -346,8 +346,9 @@ fn with_what_they_say(mut members: Vec<MemberReport>, nodes: &[NodeReport]) -> V
     members
 }
 
-fn busy_path(path: &RelPath, bytes_per_hour: u64) -> BusyPath {
-    BusyPath { path: path.clone(), bytes_per_hour, ignore_line: line_for(path) }
+fn busy_path(BusyFile { path, bytes, may_be_database }: &BusyFile) -> BusyPath {
+    let ignore_line = line_for(path).filter(|_| !may_be_database);
+    BusyPath { path: path.clone(), bytes_per_hour: *bytes, ignore_line }
 }
 
 /// What the store waits for, and the files that programs keep open.

@@ -3,11 +3,13 @@
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
 use pickbox_admin::holds::ReportedPath;
-use pickbox_client::ask::{Output, ask_ok, parse};
+use pickbox_client::ask::{Output, ask_ok};
+use pickbox_client::services::fetch_rules;
 use pickbox_client::{Session, SharedFlags};
 use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{show_json, show_text};
-use pickbox_store::why::RuleLine;
+use pickbox_host::text::output::{harmless, show_json, show_text};
+use pickbox_raft::terminal::shell_word;
+use pickbox_store::rules::{Assignment, Following, Rule, ServiceDefaults};
 use serde::Serialize;
 
 use crate::shared::holds::{all_paths, path_lines};
@@ -35,6 +37,10 @@ struct Finished {
 const FOLLOW_ALL: &str = "The rule `* follow=all` is set, so all ignored entries still follow into a directory that \
     replaces theirs. To keep a cache out of new releases, run this with its path:";
 
+/// What `defaults=0.4` means, after the words for a service.
+const FORMER_DEFAULTS: &str = "keeps the behaviour of version 0.4.0, so its files are sent one by one. To give it \
+    cuts and the other new defaults, run this, and then restart `pickbox own` on its hosts:";
+
 /// The ignored files that the cluster has. Daemons before 0.4.0 do not list them, and do not remove them either.
 fn ignored_files(session: &Session) -> Result<Vec<ReportedPath>, CliError> {
     match all_paths(session, "IGNORED") {
@@ -43,12 +49,23 @@ fn ignored_files(session: &Session) -> Result<Vec<ReportedPath>, CliError> {
     }
 }
 
-fn has_follow_all(session: &Session) -> bool {
-    let rules =
-        ask_ok(session.target(), "RULE LIST json").and_then(|it| parse::<Vec<RuleLine>>(&it));
-    rules.is_ok_and(|rules| {
-        rules.iter().any(|it| (&*it.pattern, &*it.key, &*it.value) == ("*", "follow", "all"))
-    })
+/// What the rules that an upgrade sets mean, each with the command that ends it.
+fn advice(session: &Session, shared: &SharedFlags) -> String {
+    let rules = fetch_rules(session.target()).unwrap_or_default();
+    let note = |Rule { pattern, assignment }: &Rule| {
+        let (text, command) = match assignment {
+            Assignment::Follow(Following::All) if pattern.as_str() == "*" => {
+                (FOLLOW_ALL.to_owned(), "rule set 'cache/' follow=none".to_owned())
+            }
+            Assignment::Defaults(ServiceDefaults::Of040) => (
+                format!("The service in {} {FORMER_DEFAULTS}", harmless(pattern.as_str())),
+                format!("rule unset {} defaults", shell_word(pattern.as_str())),
+            ),
+            _ => return None,
+        };
+        Some(format!("{text}\n  {}\n", session.suggestion(shared, &command)))
+    };
+    rules.all().iter().filter_map(note).collect()
 }
 
 pub(crate) fn finish(
@@ -79,12 +96,7 @@ pub(crate) fn finish(
             ))?;
         }
         (Output::People, Some(index)) => {
-            let rule = session.suggestion(shared, "rule set 'cache/' follow=none");
-            let advice = if has_follow_all(&session) {
-                format!("{FOLLOW_ALL}\n  {rule}\n")
-            } else {
-                String::new()
-            };
+            let advice = advice(&session, shared);
             show_text(&format!(
                 "Finished the upgrade of {folder}: the features that all nodes support are enabled since index {index}.\n{advice}"
             ))?;

@@ -8,11 +8,13 @@ use std::time::Duration;
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::{Code, rules};
 use pickbox_client::ask::ask_ok;
+use pickbox_client::services::fetch_rules;
 use pickbox_client::{Access, Session, SharedFlags};
 use pickbox_host::exit::CliError;
 use pickbox_host::text::duration::seconds;
 use pickbox_host::text::output::say;
 use pickbox_raft::terminal::shell_word;
+use pickbox_store::agreed::level::Level;
 use pickbox_store::cuts::limit::PauseLimit;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
@@ -50,7 +52,8 @@ pub(crate) struct OwnArguments {
     #[argh(option, default = "10", arg_name = "duration", from_str_fn(seconds))]
     ttl: u64,
 
-    /// how long the service may take to stop before it is killed (default 90s; a unit gets its own stop timeout)
+    /// how long the service may take to stop before it is killed (default 90s; a unit gets its own stop timeout, and
+    /// a command under the rule defaults=0.4 has no limit)
     #[argh(option, arg_name = "duration", from_str_fn(seconds))]
     stop_timeout: Option<u64>,
 
@@ -157,7 +160,7 @@ pub(crate) fn run_owned(
     shared: &SharedFlags,
     words: &[OsString],
 ) -> Result<ExitCode, CliError> {
-    let (service, ttl) = (arguments.service(words)?, checked_ttl(arguments.ttl)?);
+    let (mut service, ttl) = (arguments.service(words)?, checked_ttl(arguments.ttl)?);
     let (session, path) = if service.has_packaged_supervisor() {
         arguments.await_daemon(shared)?
     } else {
@@ -185,7 +188,25 @@ pub(crate) fn run_owned(
         refuse_overlap(&status.writers, &path)?;
         try_claim(&session, &pattern)?;
     }
-    let stop_timeout = service.stop_timeout();
+    let own = status
+        .nodes
+        .iter()
+        .find(|it| it.node_id == status.node_id)
+        .and_then(|it| it.vitals.as_ref());
+    let may_go_back = own.is_some_and(|it| it.rules.level < Level::SERVICES);
+    let has_former_defaults =
+        may_go_back || fetch_rules(session.target())?.has_former_defaults(&path);
+    if has_former_defaults && !may_go_back && arguments.max_pause.is_some() {
+        say(format_args!(
+            "pickbox: --max-pause has no effect, because the rule defaults=0.4 keeps this service without cuts. To \
+             turn them on, run `pickbox rule unset {} defaults`.",
+            shell_word(&pattern.to_string())
+        ));
+    }
+    let is_unlimited =
+        has_former_defaults && arguments.unit.is_none() && arguments.stop_timeout.is_none();
+    let stop_timeout = if is_unlimited { Duration::MAX } else { service.stop_timeout() };
+    service.set_may_go_back(may_go_back);
     let assignment =
         Assignment { node: status.node_id.clone(), path, ttl, name: service.name(), stop_timeout };
     let fixed_ms = arguments.max_pause.map(|it| it.as_millis().try_into().unwrap_or(u64::MAX));

@@ -82,7 +82,7 @@ pub fn supervise(
     loop {
         let event = driver.perform(action).unwrap_or_else(Event::Failed);
         // This is repeated, because the stop may begin later for systemd. The machine bounds the time.
-        if driver.signals.is_terminated() {
+        if driver.signals.is_terminated() && assignment.stop_timeout < Duration::MAX {
             manager.extend_timeout(assignment.stop_timeout.saturating_add(AFTER_STOP));
         }
         let step = supervisor.step(event, &driver.readings());
@@ -154,6 +154,9 @@ impl Driver<'_> {
             record.as_ref().and_then(|it| self.readers.correction(it, &self.assignment.node, now))
         {
             self.apply(Effect::Report(report));
+        }
+        if record.is_some() {
+            self.service.set_may_go_back(false);
         }
         self.record = record;
     }

@@ -16,7 +16,7 @@ use crate::foreground::Leftovers;
 use crate::machine::Progress;
 use crate::pausing::{CommandCgroup, Extent};
 use crate::reaper::{self, Reaper};
-use crate::unit::Unit;
+use crate::unit::{GateSpan, Unit};
 
 /// How long a command may take to stop. It is also the default of systemd.
 pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(90);
@@ -87,6 +87,13 @@ impl Service {
     #[must_use]
     pub fn has_packaged_supervisor(&self) -> bool {
         matches!(&self.kind, Kind::Unit(unit) if unit.has_packaged_supervisor())
+    }
+
+    /// Says whether the cluster can still go back to 0.4.0, whose supervisor must then be able to start the service.
+    pub fn set_may_go_back(&mut self, may_go_back: bool) {
+        if let Kind::Unit(unit) = &mut self.kind {
+            unit.set_span(if may_go_back { GateSpan::Process } else { GateSpan::Lasting });
+        }
     }
 
     /// What this host lacks to run it.

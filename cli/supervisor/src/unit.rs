@@ -30,6 +30,7 @@ use crate::pausing::Extent;
 use crate::processes::KILLED_MAX;
 use crate::stop_order::units_around;
 
+pub(crate) use self::gate::GateSpan;
 pub use self::runner::UnitRunner;
 pub use self::sockets::{keep_sockets_in_use, sockets_in_use};
 
@@ -53,6 +54,7 @@ pub(crate) struct Unit {
     cgroups: Vec<PathBuf>,
     /// `None` if this process may not configure systemd.
     gate: Option<Gate>,
+    span: GateSpan,
     feed: Option<ProgressFeed>,
     read_at: Instant,
     /// The times of [`WATCHED`] when the sockets were found.
@@ -70,6 +72,7 @@ impl Unit {
             sockets: Sockets::default(),
             cgroups: Vec::new(),
             gate: None,
+            span: GateSpan::Lasting,
             feed: None,
             read_at: clock::now(),
             stamps: None,
@@ -82,6 +85,13 @@ impl Unit {
 
     pub(crate) fn stop_timeout(&self) -> Duration {
         self.definition.stop_timeout()
+    }
+
+    /// The next inspection puts another span into effect.
+    pub(crate) fn set_span(&mut self, span: GateSpan) {
+        if std::mem::replace(&mut self.span, span) != span {
+            self.stamps = None;
+        }
     }
 
     /// Whether this process is the `pickbox-own@` of the unit.
@@ -113,7 +123,7 @@ impl Unit {
         if stamps != self.stamps {
             self.sockets.find(&self.name, &self.definition)?;
             if let Some(gate) = &mut self.gate {
-                gate.install(&self.sockets)?;
+                gate.install(&self.sockets, self.span)?;
             }
             self.stamps = stamps;
         }

@@ -36,6 +36,21 @@ fn world() -> World {
     world
 }
 
+#[test]
+fn a_raise_keeps_the_defaults_only_of_a_service_that_ran_as_in_0_4_0() {
+    let mut former = World::new();
+    former.change(1, vec![Op::Raise(Level::UNTRACK)]);
+    former.outcome(1, Op::Lock(LockOp::Take { path: rel("app"), ttl_ms: 10_000 }));
+    former.change(
+        1,
+        vec![Op::Rule(RuleChange::Claim(Pattern::of_path(&rel("app")).unwrap(), TOKEN))],
+    );
+    for (mut world, keeps) in [(former, true), (world(), false)] {
+        world.change(1, vec![Op::Raise(Level::DEFAULTS)]);
+        assert_eq!(world.index.rules().has_former_defaults(&rel("app")), keeps);
+    }
+}
+
 fn part(offset: usize, steps: &[Step<Incoming>]) -> CutPart {
     let (offset, steps) = (offset.try_into().unwrap(), steps.to_vec());
     CutPart { directory: rel("app"), token: TOKEN, number: 1, offset, steps, is_last: false }

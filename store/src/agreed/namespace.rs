@@ -156,8 +156,12 @@ impl<'a, 't> Namespace<'a, 't> {
             }
             Op::Once(_) => Err(Stop::Not(FileRefusal::KeysNeedUpgrade)),
             Op::Raise(to) => {
+                let former = self.state.level;
                 self.state.raise(*to, self.context.index, self.context.wall_ms);
                 self.services_follow_rules();
+                if former < Level::DEFAULTS && self.state.level >= Level::DEFAULTS {
+                    self.keep_service_defaults();
+                }
                 Ok(Outcome::Raised)
             }
         }

@@ -1,13 +1,16 @@
 //! The records of the services in the log. They follow the locks and the rules, and carry orders and reports.
 
+use std::sync::Arc;
+
 use super::level::Level;
 use super::namespace::Namespace;
 use crate::cuts::CutMode;
 use crate::op::Outcome;
 use crate::pattern::Pattern;
-use crate::rules::{Assignment, RuleChange, RuleKey, RuleRefusal};
+use crate::rules::{Assignment, Rule, RuleChange, RuleKey, RuleRefusal, ServiceDefaults};
 use crate::services::{
-    ServiceAction, ServiceChange, ServiceEntry, ServiceOrder, ServiceRefusal, TurnEnd, TurnReport,
+    ServiceAction, ServiceChange, ServiceEntry, ServiceOrder, ServiceRecord, ServiceRefusal,
+    TurnEnd, TurnReport,
 };
 use crate::writers::Writer;
 
@@ -18,6 +21,21 @@ impl Namespace<'_, '_> {
             self.state.services.follow_rules(&self.state.rules, self.context.wall_ms);
             self.services_follow_locks(TurnEnd::Released);
         }
+    }
+
+    /// Gives the services that have only run as in 0.4.0 the rule that keeps them so, as far as there is room for it.
+    pub(super) fn keep_service_defaults(&mut self) {
+        let mut rules = self.rules().clone();
+        for Rule { pattern, assignment } in self.rules().all() {
+            let record = pattern.path().and_then(|it| self.state.services.at(&it));
+            if matches!(assignment, Assignment::Writer(Writer { lock: Some(_), .. }))
+                && !record.is_some_and(ServiceRecord::has_reports)
+            {
+                let former = vec![Assignment::Defaults(ServiceDefaults::Of040)];
+                rules = rules.changed(&RuleChange::Set(pattern.clone(), former)).unwrap_or(rules);
+            }
+        }
+        self.state.rules = Arc::new(rules);
     }
 
     /// The locks have changed. A turn whose lock is gone ends as `end`.
@@ -61,7 +79,10 @@ impl Namespace<'_, '_> {
                 let mut writers =
                     self.rules().all().iter().filter(|it| it.assignment.key() == RuleKey::Writer);
                 let rule = writers.find(|it| it.pattern.path().as_ref() == Some(&change.directory));
-                RuleChange::Unset(rule.ok_or(no_path)?.pattern.clone(), vec![RuleKey::Writer])
+                // A later service in this directory is a new one.
+                let keys = [RuleKey::Writer, RuleKey::Defaults].into_iter();
+                let keys = keys.filter(|key| key.level() <= self.context.level).collect();
+                RuleChange::Unset(rule.ok_or(no_path)?.pattern.clone(), keys)
             }
             // From here on the tree may mix moments, so a restore must still find the last cut.
             ServiceAction::Report(_, TurnReport::Cuts(CutMode::Off | CutMode::Failed)) => {

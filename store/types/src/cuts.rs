@@ -87,7 +87,7 @@ pub enum PauseAnswer {
     Run,
     /// Pause it. This answers only `Ready`.
     Pause(u64),
-    /// This node knows no such turn, or its level has no cuts. Ask again after a while.
+    /// This node knows no such turn, or its level or rules allow no cuts. Ask again after a while.
     NoTurn,
 }
 

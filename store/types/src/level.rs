@@ -34,6 +34,8 @@ impl Level {
     pub const UNTRACK: Self = Self(9);
     /// The log has a record of each service.
     pub const SERVICES: Self = Self(10);
+    /// The rules have the key `defaults`, by which the services of 0.4.0 keep their behaviour.
+    pub const DEFAULTS: Self = Self(11);
 
     /// The level after this one.
     #[must_use]

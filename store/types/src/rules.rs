@@ -93,6 +93,17 @@ pub enum Unignoring {
     Never,
 }
 
+/// The key `defaults`: the version whose behaviour a service has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ServiceDefaults {
+    /// That of this version.
+    #[default]
+    Current,
+    /// That of 0.4.0: no cuts, no time limit for the stop of a command, and only a warning for a missing standby in
+    /// `sync --hooks`.
+    Of040,
+}
+
 /// The values of all keys for one path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Policy {
@@ -110,6 +121,8 @@ pub struct Policy {
     pub follow: Following,
     /// The key `unignore`.
     pub unignore: Unignoring,
+    /// The key `defaults`.
+    pub defaults: ServiceDefaults,
 }
 
 /// What a rule is about.
@@ -131,11 +144,13 @@ pub enum RuleKey {
     Unignore,
     /// See [`Writer`].
     Writer,
+    /// See [`ServiceDefaults`].
+    Defaults,
 }
 
 impl RuleKey {
     /// All keys.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Conflicts,
         Self::Ignored,
         Self::Order,
@@ -144,6 +159,7 @@ impl RuleKey {
         Self::Follow,
         Self::Unignore,
         Self::Writer,
+        Self::Defaults,
     ];
 
     /// The key as users write it.
@@ -158,6 +174,7 @@ impl RuleKey {
             Self::Follow => "follow",
             Self::Unignore => "unignore",
             Self::Writer => "writer",
+            Self::Defaults => "defaults",
         }
     }
 
@@ -167,6 +184,7 @@ impl RuleKey {
         match self {
             Self::Conflicts | Self::Ignored | Self::Order | Self::Open => Level::RULES,
             Self::Hold | Self::Follow | Self::Unignore | Self::Writer => Level::UNTRACK,
+            Self::Defaults => Level::DEFAULTS,
         }
     }
 
@@ -190,6 +208,9 @@ impl RuleKey {
                 .map(Assignment::Unignore)
                 .into(),
             Self::Writer => Vec::new(),
+            Self::Defaults => {
+                [ServiceDefaults::Current, ServiceDefaults::Of040].map(Assignment::Defaults).into()
+            }
         }
     }
 }
@@ -223,6 +244,8 @@ pub enum Assignment {
     Unignore(Unignoring),
     /// A value of `writer`.
     Writer(Writer),
+    /// A value of `defaults`.
+    Defaults(ServiceDefaults),
 }
 
 impl Assignment {
@@ -238,6 +261,7 @@ impl Assignment {
             Self::Follow(_) => RuleKey::Follow,
             Self::Unignore(_) => RuleKey::Unignore,
             Self::Writer(_) => RuleKey::Writer,
+            Self::Defaults(_) => RuleKey::Defaults,
         }
     }
 
@@ -260,6 +284,8 @@ impl Assignment {
             Self::Unignore(Unignoring::Edit) => "edit",
             Self::Unignore(Unignoring::Always) => "always",
             Self::Writer(writer) => &writer.node,
+            Self::Defaults(ServiceDefaults::Current) => "current",
+            Self::Defaults(ServiceDefaults::Of040) => "0.4",
         }
     }
 }
@@ -447,6 +473,12 @@ impl RuleSet {
         self.changed(&RuleChange::Set(Pattern::parse("*").ok()?, all)).ok()
     }
 
+    /// Whether the service in this directory has the behaviour of 0.4.0.
+    #[must_use]
+    pub fn has_former_defaults(&self, directory: &RelPath) -> bool {
+        self.policy(directory.as_bytes(), true).defaults == ServiceDefaults::Of040
+    }
+
     fn remove(&mut self, pattern: &Pattern, keys: &[RuleKey]) {
         self.0.retain(|rule| {
             rule.pattern.as_str() != pattern.as_str() || !keys.contains(&rule.assignment.key())
@@ -480,7 +512,8 @@ impl RuleSet {
                 Assignment::Hold(value) => policy.hold = value,
                 Assignment::Follow(value) => policy.follow = value,
                 Assignment::Unignore(value) => policy.unignore = value,
-                // It comes last, so no rule `order` can undo this.
+                Assignment::Defaults(value) => policy.defaults = value,
+                // It comes later, so no rule `order` can undo this.
                 Assignment::Writer(_) => policy.order = SendOrder::Strict,
             }
         }

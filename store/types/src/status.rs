@@ -16,6 +16,17 @@ use crate::scrub::ScrubReport;
 use crate::transfers::{TransferCounts, TransferLine};
 use crate::unreleased::UnreleasedFiles;
 
+/// A file that causes much traffic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BusyFile {
+    /// Its path.
+    pub path: RelPath,
+    /// A lower bound of the bytes that were replicated for it in the last hour.
+    pub bytes: u64,
+    /// Whether it is an SQLite database or a file of a service. No advice may then suggest ignoring it.
+    pub may_be_database: bool,
+}
+
 /// Deletions and overwrites that are held together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HoldLine {
@@ -91,8 +102,8 @@ pub struct StoreStatus {
     pub holds: Vec<HoldLine>,
     /// Problems that need attention.
     pub alarms: Vec<Alarm>,
-    /// The paths with the most replicated bytes in the last hour, with a lower bound of these bytes.
-    pub busiest: Vec<(RelPath, u64)>,
+    /// The paths with the most replicated bytes in the last hour.
+    pub busiest: Vec<BusyFile>,
     /// Whether the start is complete: the log is applied, and the folder was scanned once.
     pub live: bool,
     /// Whether the folder is a copy of the cluster's files, if perhaps an outdated one.

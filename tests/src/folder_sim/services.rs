@@ -21,7 +21,7 @@ use std::time::Duration;
 use pickbox_store::agreed::level::Level;
 use pickbox_store::name::{Name, RelPath};
 use pickbox_store::requests::Query;
-use pickbox_store::rules::RuleKey;
+use pickbox_store::rules::{RuleChange, RuleKey};
 use pickbox_store::services::{ServiceOrder, ServiceRecord, TurnPhase};
 use pickbox_supervisor::machine::Time;
 
@@ -62,6 +62,8 @@ impl World {
             self.ask(0, Query::RaiseLevel)?;
             self.settle(1)?;
         }
+        self.end_former_defaults()?;
+        self.settle(1)?;
         let mut site = Site::new(self);
         site.begin_without_cuts()?;
         site.recover()?;
@@ -80,6 +82,20 @@ impl World {
         self.come_to_rest()?;
         self.check_service_records()?;
         self.check_rest()
+    }
+
+    /// The admin asks for the defaults of this version.
+    fn end_former_defaults(&mut self) -> Result<(), String> {
+        let rules = self.log.state().rules().clone();
+        for rule in rules.all().iter().filter(|it| it.assignment.key() == RuleKey::Defaults) {
+            let change = RuleChange::Unset(rule.pattern.clone(), vec![RuleKey::Defaults]);
+            self.ask(0, Query::ChangeRules(change))?;
+        }
+        Ok(())
+    }
+
+    fn has_former_defaults(&self) -> bool {
+        self.log.state().rules().has_former_defaults(&directory())
     }
 
     fn check_service_records(&mut self) -> Result<(), String> {
@@ -173,7 +189,8 @@ impl Site<'_> {
         self.expect("the service runs", RECOVERY, |it| it.is_steady(since) && it.is_recorded())
     }
 
-    /// The upgrade is finished while the service runs. It gets a record, and is not interrupted.
+    /// The upgrade is finished while the service runs. It gets a record, is not interrupted, and gets no cuts until the
+    /// admin asks for them.
     fn raise_level(&mut self) -> Result<(), String> {
         self.world.report.tally.note(RAISE);
         self.world.ask(0, Query::RaiseLevel)?;
@@ -181,7 +198,15 @@ impl Site<'_> {
         self.expect("the running service gets a record", RECOVERY, |it| {
             let goes_on = it.program.as_ref().is_some_and(|program| program.started < raised);
             goes_on && it.world.service_record().is_some() && it.is_recorded()
-        })
+        })?;
+        self.idle(15)?;
+        if !self.world.has_former_defaults()
+            || self.world.service_record().is_some_and(ServiceRecord::uses_cuts)
+        {
+            return Err("the upgrade has changed the defaults of the service".to_owned());
+        }
+        self.world.end_former_defaults()?;
+        self.expect("the defaults change", RECOVERY, |it| !it.world.has_former_defaults())
     }
 
     fn is_healed(&self) -> bool {

@@ -52,9 +52,10 @@ fn of_writer(status: &WriterStatus) -> Option<Problem> {
         }
         (CutMode::On, Some(CutTrouble::Outsider)) => {
             let text = format!(
-                "a process outside the service in {directory} writes to its files. It is not paused for cuts, so a \
-                 takeover can find those files damaged: run it as a part of the service, or add them to \
-                 .pickboxignore"
+                "a process outside the service in {directory} writes to its files. It is not paused for cuts. SQLite \
+                 databases stay whole and keep their files, but a takeover can find other files half-written: run it as a \
+                 part of the service, or pass --no-cuts to `pickbox own` if the service has only SQLite databases and \
+                 uploads"
             );
             let is_late = status.unsent_ms.is_some_and(|ms| ms >= LATE_MS);
             (
@@ -83,15 +84,14 @@ fn cause_and_remedy(trouble: Option<CutTrouble>) -> &'static str {
     match trouble {
         Some(CutTrouble::TooSlow) => {
             ", because the changed files cannot be copied within the longest pause: put the folder on XFS or Btrfs, \
-             raise --max-pause, add files that it can rebuild to .pickboxignore, or use the database's own replication"
+             raise --max-pause, add its caches and text logs to .pickboxignore, or use the database's own replication"
         }
         Some(CutTrouble::NoPause) => {
             ", because it could not be paused in time: read the messages of `pickbox own` on that host, and raise \
              --max-pause if the host or its disk is slow"
         }
         Some(CutTrouble::Unreadable) => {
-            ", because some files cannot be read or replicated: fix what `pickbox why PATH` reports for them, or add them to \
-             .pickboxignore"
+            ", because some files cannot be read or replicated: fix what `pickbox why PATH` reports for them"
         }
         Some(CutTrouble::BusyDatabase) => {
             ", because an SQLite database was always in a transaction that cannot be rolled back in a copy: set its \
@@ -99,7 +99,7 @@ fn cause_and_remedy(trouble: Option<CutTrouble>) -> &'static str {
         }
         Some(CutTrouble::Outsider) => {
             ", because a process outside the service changes its files during the pauses: run that as a part of the \
-             service, or add the files to .pickboxignore"
+             service, or pass --no-cuts to `pickbox own` if the service has only SQLite databases and uploads"
         }
         Some(CutTrouble::NoRoom) | None => ": find the cause in the daemon's log on that host",
     }

@@ -29,7 +29,7 @@ fn wording(kind: Kind) -> (&'static str, &'static str, Remedy) {
         Kind::Rejoining => ("Came back without its state", "Let it catch up, and check that it votes again", Here("pickbox member list")),
         Kind::Joining => ("Still loading the state of the cluster", "Let it catch up", Manual),
         Kind::FolderMissing => ("Its folder is missing", "Mount the folder or move it back", Manual),
-        Kind::StateAtRisk => ("Its state directory is at risk", "Read the daemon's log on {host}", Manual),
+        Kind::StateAtRisk => ("Its state directory or the data of a service is at risk", "See why on {host}", There("pickbox status")),
         Kind::ExistingFiles => ("Its folder had other files when it joined", "Merge or discard those files", Manual),
         Kind::OldVersion => ("Its version is too old", "Upgrade Pickbox on {host}", Manual),
         Kind::Paused => ("Replication is paused", "Resume it on {host}", There("pickbox resume")),
@@ -45,7 +45,7 @@ fn wording(kind: Kind) -> (&'static str, &'static str, Remedy) {
         Kind::DivertedCommits => ("A program writes to a conflict copy", "See how to keep its commits on {host}", There("pickbox status")),
         Kind::Corrupt => ("Corrupt files are not repaired", "Check the disk, then scrub again on {host}", There("pickbox scrub")),
         Kind::LongAcl => ("An ACL is too long to be replicated", "See which to shorten on {host}", There("pickbox status")),
-        Kind::AccountMissing => ("Files wait for a missing user or group", "Create the account on {host}", Manual),
+        Kind::AccountMissing => ("The user or group of some files is missing or renamed", "See which on {host}", There("pickbox status")),
         Kind::Unwatched => ("Some directories are not watched", "Raise the kernel's max_user_watches", Manual),
         Kind::Clock => ("Its clock is wrong", "Turn on time synchronization", Manual),
         Kind::ClocksDiffer => ("The clocks of the hosts differ", "Turn on time synchronization on all hosts", Manual),
@@ -53,11 +53,9 @@ fn wording(kind: Kind) -> (&'static str, &'static str, Remedy) {
         Kind::SnapshotsFillDisk => ("Snapshots are filling its disk", "Delete snapshots, or add space", Here("pickbox snapshot list")),
         Kind::SnapshotIncomplete => ("A snapshot is incomplete", "Start offline hosts, or delete the snapshot", Here("pickbox snapshot list")),
         Kind::HistoryFilling => ("Still fetching old versions", "Keep the other hosts online until it is done", Manual),
-        Kind::StillIgnored => ("Files stay ignored without a rule", "Release them, or keep them ignored", Here("pickbox status")),
-        Kind::IgnoreUndecodable => ("An ignore file cannot be decoded", "Save it as UTF-8", Here("pickbox status")),
+        Kind::StillIgnored => ("Files stay ignored without a rule", "See why, and release or keep them", Here("pickbox status")),
         Kind::SetAside => ("Its changes were set aside", "Make such changes on the directory's writer", Manual),
         Kind::ServiceUnreplicated => ("The data of its service is not replicated", "See why on {host}", There("pickbox status")),
-        Kind::ServiceExposed => ("The data of a service is not private", "Move the service to another folder", There("pickbox status")),
         Kind::WriterMissing => ("The writer of {directory} is not in the cluster", "Choose another writer, or remove the rule", Here("pickbox rule list")),
         Kind::ServiceDown => ("Service {service} runs nowhere", "Check its hosts", Here("pickbox service list")),
         Kind::NoStandby => ("Service {service} has no standby", "Add the service on another host", Manual),
@@ -67,10 +65,10 @@ fn wording(kind: Kind) -> (&'static str, &'static str, Remedy) {
         Kind::ServiceDataLeft => ("Service {service} moved without its last changes", "Check its data, then clear this", Here("pickbox service start {service}")),
         Kind::ServiceTwoVoters => ("Service {service} stops if either host fails", "Add a third host that votes", Manual),
         Kind::ServiceLagging => ("The data of service {service} is behind", "See what it waits for on {host}", There("pickbox status")),
-        Kind::ServiceOpenFile => ("Service {service} keeps writing to open files", "Turn cuts on, or ignore those files", Manual),
+        Kind::ServiceOpenFile => ("Service {service} keeps writing to open files", "Turn its cuts on", Manual),
         Kind::CutNoRoom => ("No room to replicate service {service}", "Free some space", Manual),
         Kind::CutsFailed => ("The cuts of service {service} keep failing", "See the cause and its remedy", Here("pickbox status")),
-        Kind::CutOutsider => ("Another process writes to service {service}", "Make it part of the service, or ignore its files", Manual),
+        Kind::CutOutsider => ("Another process writes to service {service}", "Make it part of the service", Manual),
         Kind::CutPinned => ("Service {service} changed many files", "Review them, then approve or reject", Here("pickbox held")),
         Kind::HookInvalid => ("Hook {hook} has an unusable file", "Correct or delete the file on {host}", Manual),
         Kind::HookMissing => ("Hook {hook} is missing", "Apply the saved setup on {host}, or add the hook there", Manual),
@@ -98,6 +96,12 @@ impl StatusReport {
             _ if problem.kind == Kind::HookFailed && problem.hook.is_none() => {
                 ("A hook failed", "See which on {host}", There("pickbox hook list"))
             }
+            // Only the writer's daemon knows this cause, and its alarms have no directory.
+            _ if problem.kind == Kind::ServiceOpenFile && problem.directory.is_none() => (
+                "Cuts override the rule open=skip",
+                "Change the rule, or turn cuts off",
+                Here("pickbox rule list"),
+            ),
             (summary, ..) if self.is_of_transient_hook(problem) => {
                 (summary, "Read its output on {host}", Manual)
             }

@@ -13,6 +13,7 @@ use pickbox_admin::problems::{ProblemKind, of_hooks};
 use pickbox_admin::status::Role;
 use pickbox_admin::{Code, StatusReport};
 use pickbox_client::StatusPoll;
+use pickbox_client::services::fetch_rules;
 use pickbox_hooks::Route;
 use pickbox_host::exit::CliError;
 use pickbox_host::text::output::say;
@@ -53,18 +54,23 @@ pub(crate) fn wait(target: &Target, goal: &HookGoal, until: Instant) -> Result<(
         let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
         let of_hooks =
             progress(&through_links(target, &report, goal), &report.node_id, goal, age_ms);
-        let services = missing_services(&report, goal);
         match of_hooks {
-            // A supervisor that restarts is missing for a moment.
-            HookProgress::Done if !services.is_empty() => {
+            HookProgress::Done => {
+                let [warnings, failures] = missing_services(target, &report, goal);
+                if failures.is_empty() {
+                    for line in warnings {
+                        say(format_args!("pickbox: warning: {line}"));
+                    }
+                    return check_versions(&report, goal.scope);
+                }
+                // A supervisor that restarts is missing for a moment.
                 if poll.is_late() || age >= SERVICE_PATIENCE {
                     return Err(listed(
                         "The hooks have run, but a host lacks a service",
-                        &services,
+                        &failures,
                     ));
                 }
             }
-            HookProgress::Done => return check_versions(&report, goal.scope),
             HookProgress::Failed(lines) => {
                 return Err(listed(
                     &format!("The hooks did not succeed for index {index}"),
@@ -96,20 +102,29 @@ fn through_links(target: &Target, report: &StatusReport, goal: &HookGoal) -> Vec
     nodes
 }
 
-/// A line for each host of the goal that lacks a service with files at its path.
-fn missing_services(report: &StatusReport, goal: &HookGoal) -> Vec<String> {
-    let is_concerned = |directory: &String| {
-        let writer = report.writers.iter().find(|it| it.directory == *directory);
-        writer
-            .and_then(|it| it.service.as_ref())
-            .is_none_or(|it| it.directory.overlaps(&goal.below))
-    };
+/// A line for each host of the goal that lacks a service with files at its path: first for the services that have the
+/// behaviour of 0.4.0, which only cause a warning, and then for the others.
+fn missing_services(target: &Target, report: &StatusReport, goal: &HookGoal) -> [Vec<String>; 2] {
+    let (mut warnings, mut failures) = (Vec::new(), Vec::new());
     let problems = report.reasons.iter().filter(|it| {
         it.kind == ProblemKind::ServiceMissing
             && (goal.scope == Scope::All || it.node_id == report.node_id)
-            && it.directory.as_ref().is_none_or(is_concerned)
     });
-    problems.map(ToString::to_string).collect()
+    for problem in problems {
+        let writer =
+            report.writers.iter().find(|it| Some(&it.directory) == problem.directory.as_ref());
+        match writer.and_then(|it| it.service.as_ref()).map(|it| &it.directory) {
+            Some(directory) if !directory.overlaps(&goal.below) => {}
+            // A client that may only wait cannot read the rules.
+            Some(directory)
+                if fetch_rules(target).is_ok_and(|it| it.has_former_defaults(directory)) =>
+            {
+                warnings.push(problem.to_string());
+            }
+            _ => failures.push(problem.to_string()),
+        }
+    }
+    [warnings, failures]
 }
 
 fn listed(text: &str, lines: &[String]) -> CliError {

@@ -40,7 +40,7 @@ pub struct Assignment {
     pub ttl: Duration,
     /// The name of the service, if it has one.
     pub name: Option<String>,
-    /// How long the service may take to stop while the lock is safe.
+    /// How long the service may take to stop while the lock is safe. [`Duration::MAX`] is no limit.
     pub stop_timeout: Duration,
 }
 

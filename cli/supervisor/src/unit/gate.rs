@@ -8,6 +8,9 @@
 //! - The one in `/run` replaces it, and refuses while a symlink in the directory `standby` leads somewhere. One leads to
 //!   the enabled `pickbox-own@`, and one to the living supervisor. The writer renames that directory, so a takeover
 //!   needs no `daemon-reload`.
+//!
+//! A supervisor of 0.4.0 cannot open the gate. So while the cluster can go back to that version, only the living
+//! supervisor closes it.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
@@ -31,11 +34,21 @@ const CLOSED: &str = "standby";
 /// Its name while the gate is open.
 const OPEN: &str = "writer";
 /// The names of the symlinks.
-const LINKS: [&str; 2] = ["enabled", "supervisor"];
+const LINKS: [&str; 2] = ["enabled", ALIVE];
+const ALIVE: &str = "supervisor";
 /// The script that `pickbox-own@` runs if the supervisor dies during a turn.
 const KILL_SCRIPT: &str = "kill";
 /// This file exists if systemd has read the drop-in files.
 const LOADED: &str = "loaded";
+
+/// For how long systemd refuses a unit on a standby.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum GateSpan {
+    /// While this process runs.
+    Process,
+    /// Also while `pickbox-own@` is enabled.
+    Lasting,
+}
 
 /// The gate of one unit. Dropping it removes the drop-in files, unless `pickbox-own@` is enabled.
 #[derive(Debug)]
@@ -96,8 +109,10 @@ impl Gate {
     }
 
     /// Gives the unit and its sockets their conditions.
-    pub(super) fn install(&mut self, sockets: &Sockets) -> Result<(), CliError> {
-        let text = drop_in_text(&self.unit, &LINKS.map(|name| self.at(CLOSED).join(name)));
+    pub(super) fn install(&mut self, sockets: &Sockets, span: GateSpan) -> Result<(), CliError> {
+        let links = if span == GateSpan::Lasting { &LINKS[..] } else { &[ALIVE] };
+        let obstacles: Vec<_> = links.iter().map(|name| self.at(CLOSED).join(name)).collect();
+        let text = drop_in_text(&self.unit, &obstacles);
         self.covered.extend(sockets.all.iter().chain([&self.unit]).cloned());
         for path in self.covered.iter().map(|it| live_drop_in(it)).filter(|it| !has_text(it, &text))
         {
@@ -105,7 +120,10 @@ impl Gate {
             write(&path, &text, 0o644)
                 .map_err(CliError::local(format!("Cannot write {}", path.display())))?;
         }
-        if self.covers_boot
+        if span == GateSpan::Process {
+            // Version 0.5.0 wrote them at any level.
+            self.covered.iter().for_each(|it| remove_drop_in(&boot_drop_in(it)));
+        } else if self.covers_boot
             && let Err(error) = cover_boot(&self.unit, &sockets.used)
         {
             self.covers_boot = false;
@@ -148,11 +166,15 @@ impl Drop for Gate {
         }
         // This only tidies up. The conditions hold as soon as this process is gone.
         for path in self.covered.iter().flat_map(|it| [boot_drop_in(it), live_drop_in(it)]) {
-            let _ = fs::remove_file(&path);
-            let _ = path.parent().map(fs::remove_dir);
+            remove_drop_in(&path);
         }
         let _ = systemctl(&["daemon-reload"]);
     }
+}
+
+fn remove_drop_in(path: &Path) {
+    let _ = fs::remove_file(path);
+    let _ = path.parent().map(fs::remove_dir);
 }
 
 /// Writes the drop-in files that last.

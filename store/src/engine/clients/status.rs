@@ -14,6 +14,7 @@ use crate::engine::pending::explanation::{Explanation, HealthRule};
 use crate::engine::ports::{HoldLine, StoreStatus};
 use crate::engine::state::Engine;
 use crate::problem_kind::ProblemKind;
+use crate::status::BusyFile;
 use crate::transfers::TransferLine;
 use crate::why::Reason;
 use crate::writers::WriterStatus;
@@ -45,7 +46,7 @@ impl Engine {
         let missing_hooks = self.add_missing_hooks(&mut hook_statuses);
         let holds = self.holds()?;
         let services = self.service_progress()?;
-        let mut alarms = self.alarms();
+        let (mut alarms, busiest) = (self.alarms(), self.busiest_paths()?);
         let history_status = self.history_status()?;
         alarms.extend(self.history_alarms(&history_status));
         self.report_files(&mut alarms, &mut waiting)?;
@@ -53,6 +54,7 @@ impl Engine {
         alarms.extend((!unreleased.is_empty()).then(|| self.unreleased_alarm()));
         alarms.extend(self.undecodable_alarm());
         alarms.extend(self.set_aside_alarm());
+        alarms.extend(self.overridden_rule_alarm());
         alarms.extend(self.unreplicated_alarm()?);
         // There can be many holds, and a report to another node is cut at its end.
         alarms.extend(holds.iter().map(hold_alarm));
@@ -80,7 +82,7 @@ impl Engine {
             held: wide(self.pending.held_count() + self.pending.awaiting_operator_count()),
             alarms,
             holds,
-            busiest: self.outbound.traffic.busiest.top(self.clock.now_ms),
+            busiest,
             live: self.has_scanned(),
             folder: self.folder_condition(),
             disk: self.disk(),
@@ -187,6 +189,20 @@ impl Engine {
             long_lists.iter().map(|path| format!("{path}: its ACL is too long to be replicated")),
         );
         Ok(())
+    }
+
+    fn busiest_paths(&mut self) -> Result<Vec<BusyFile>, Fatal> {
+        let mut all = Vec::new();
+        for (path, bytes) in self.outbound.traffic.busiest.top(self.clock.now_ms) {
+            let is_of_service = self
+                .index
+                .rules()
+                .writers()
+                .any(|(it, writer)| writer.lock.is_some() && path.is_within(&it));
+            let may_be_database = is_of_service || self.is_database(self.resolve_local(&path)?)?;
+            all.push(BusyFile { path, bytes, may_be_database });
+        }
+        Ok(all)
     }
 
     fn unreleased_alarm(&self) -> Alarm {

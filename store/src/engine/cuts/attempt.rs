@@ -1,6 +1,7 @@
 //! Leads an attempt to take a cut from one [`Phase`] to the next.
 
 use super::PATHS_PER_TURN;
+use super::late_files::has_commits;
 use super::sealed::SendFailure;
 use super::sealing::Sealing;
 use super::service::{Attempt, Interruption, Phase, ServiceCuts, Trouble};
@@ -195,6 +196,10 @@ impl Engine {
     }
 
     fn begin_survey(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
+        if service.only_adds() {
+            service.enter(Phase::Surveying);
+            return self.mark_late_files(service);
+        }
         self.mark_open_files(service)?;
         self.mark_doubts(service)?;
         let is_paused = service.is_paused();
@@ -236,6 +241,7 @@ impl Engine {
             attempt.stillness.clear();
             let waited = attempt
                 .commits_wait_since
+                .take()
                 .map(|since| self.disk.folder.root().wall().saturating_sub(since));
             let waited_ms = waited.and_then(|it| u64::try_from(it.as_millis()).ok()).unwrap_or(0);
             service.pace.held_up(
@@ -245,6 +251,11 @@ impl Engine {
         }
         if service.is_at_rest() {
             self.ask_for_marks(service, Phase::Confirming);
+        } else if let Some(attempt) = service.attempt.as_mut().filter(|it| !it.only_adds)
+            && has_commits(&service.draft)
+        {
+            attempt.only_adds = true;
+            self.ask_for_marks(service, Phase::Marking);
         } else {
             service.supervisor.let_run();
             service.enter(Phase::Resuming);

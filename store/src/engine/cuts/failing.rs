@@ -64,7 +64,7 @@ impl Engine {
         Ok(self.open_beside(service, database)?.is_none().then(|| (*database).clone()))
     }
 
-    fn is_sqlite_file(&self, path: &RelPath) -> bool {
+    pub(super) fn is_sqlite_file(&self, path: &RelPath) -> bool {
         let Some((parent, name)) = path.split() else { return false };
         let file = self.disk.folder.dir(&parent).and_then(|dir| dir.open_read(&name));
         file.is_ok_and(|it| it.database_header().is_some())

@@ -12,6 +12,7 @@ use crate::cuts::WriteAccess;
 use crate::engine::state::Engine;
 use crate::folder::{Folder, FolderError};
 use crate::name::RelPath;
+use crate::rules::OpenFiles;
 use crate::securing::{
     Copier, FileOrder, JobResult, Method, Obstacle, Round, SecuredBytes, Securer, Trust,
 };
@@ -190,6 +191,12 @@ impl Engine {
             let Some(secured) = entry.secured() else { continue };
             if secured.has_other_writer || !secured.stat.same_content_hint(&entry.seen.stat) {
                 outsiders.push(path.clone());
+            }
+            if secured.writer.is_some()
+                && secured.database.is_none()
+                && self.index.rules().policy(path.as_bytes(), false).open == OpenFiles::Skip
+            {
+                service.unskipped = Some(path.clone());
             }
             if service.supervisor.open.get(&secured.stat.ino) == Some(&WriteAccess::Appends.into())
             {

@@ -4,7 +4,8 @@
 //! a file of the directory. `attempt` then leads each cut through its phases, in step with the `supervisor`:
 //!
 //! 1. `survey` compares the marked paths with the log, and notes the differences in the `draft`.
-//! 2. `jobs` has their bytes [secured](crate::securing). Both steps run before the pause, and again in it.
+//! 2. `jobs` has their bytes [secured](crate::securing). Both steps run before the pause, and again in it, and then for
+//!    `late_files`.
 //! 3. `sealing` makes steps of the draft, `holds` weighs them, and `sending` proposes them.
 //! 4. `landing` writes the rows.
 //!
@@ -19,6 +20,7 @@ mod failing;
 mod holds;
 mod jobs;
 mod landing;
+mod late_files;
 mod sealed;
 mod sealing;
 mod sending;
@@ -30,11 +32,13 @@ mod switch;
 use std::collections::BTreeMap;
 
 use crossbeam_channel::{Receiver, Sender, bounded};
+use pickbox_raft::terminal::shell_word;
 
 use self::directory::CutDirectory;
 use self::holds::CutHolds;
 use self::sending::Sending;
 use self::service::{Phase, ServiceCuts};
+use crate::alarm::Alarm;
 use crate::cuts::marks::CutMark;
 use crate::cuts::open::IoMode;
 use crate::cuts::{CutStatus, CutTrouble};
@@ -42,7 +46,10 @@ use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::files::Index;
 use crate::name::RelPath;
+use crate::pattern::Pattern;
+use crate::problem_kind::ProblemKind;
 use crate::record::FileId;
+use crate::rules::{Assignment, OpenFiles};
 
 /// The paths that one turn of the engine surveys, seals or lands. Locks are renewed between the turns.
 const PATHS_PER_TURN: usize = 512;
@@ -177,6 +184,35 @@ impl Engine {
             .directories
             .keys()
             .any(|it| path.is_within(it) && self.cuts.unsent_since_ms(it).is_some())
+    }
+
+    /// The problem of a rule `open=skip` that cuts override: one that covers a service or names a path in it, or that has
+    /// matched an open file of a cut.
+    pub(super) fn overridden_rule_alarm(&self) -> Option<Alarm> {
+        let (rules, skip) = (self.index.rules(), Assignment::Open(OpenFiles::Skip));
+        let is_skipped = |path: &RelPath| {
+            [true, false].into_iter().any(|is_directory| {
+                rules.policy(path.as_bytes(), is_directory).open == OpenFiles::Skip
+            })
+        };
+        let is_overridden = |directory: &&RelPath| {
+            let named = rules
+                .all()
+                .iter()
+                .filter(|it| it.assignment == skip)
+                .filter_map(|it| it.pattern.path());
+            let carried = self.cuts.services.get(*directory).and_then(|it| it.unskipped.clone());
+            let mut paths = named.chain(carried).chain([(*directory).clone()]);
+            paths.any(|path| path.is_within(directory) && is_skipped(&path))
+        };
+        let directory = self.cuts.directories.keys().find(is_overridden)?;
+        let text = format!(
+            "the rule open=skip does not hold in {directory}, because the cuts of its service include open files. If \
+             other hosts must not show unfinished files, write those elsewhere and rename them, or pass --no-cuts to \
+             `pickbox own`. Otherwise run `pickbox rule set {} open=default`",
+            shell_word(Pattern::of_path(directory)?.as_str())
+        );
+        Some(Alarm::new(ProblemKind::ServiceOpenFile, text))
     }
 
     /// Has the next cut look at a path, if it is in a directory with cuts.

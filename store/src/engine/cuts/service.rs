@@ -68,6 +68,8 @@ pub(super) struct Attempt {
     pub(super) is_at_rest: bool,
     /// Whether the directory stands still.
     pub(super) is_paused: bool,
+    /// Whether its databases are secured, so that only [late files](super::late_files) are added.
+    pub(super) only_adds: bool,
     pub(super) stillness: Vec<Stillness>,
     /// Since when that delays commits, by the folder's clock.
     pub(super) commits_wait_since: Option<Duration>,
@@ -89,6 +91,7 @@ impl Attempt {
             rounds: 0,
             is_at_rest,
             is_paused: false,
+            only_adds: false,
             stillness: Vec::new(),
             commits_wait_since: None,
             largest: Vec::new(),
@@ -182,6 +185,8 @@ pub(super) struct ServiceCuts {
     pub(super) is_current: bool,
     /// The earliest time for the next report about a stale cut.
     pub(super) report_ms: u64,
+    /// A file that a cut has carried while it was open, in spite of the rule `open=skip`.
+    pub(super) unskipped: Option<RelPath>,
     /// The files that a process outside the service has written, and when that was last seen.
     outsiders: BTreeMap<RelPath, u64>,
 }
@@ -203,6 +208,10 @@ impl ServiceCuts {
 
     pub(super) fn is_paused(&self) -> bool {
         self.attempt.as_ref().is_some_and(|it| it.is_paused)
+    }
+
+    pub(super) fn only_adds(&self) -> bool {
+        self.attempt.as_ref().is_some_and(|it| it.only_adds)
     }
 
     pub(super) fn is_at_rest(&self) -> bool {

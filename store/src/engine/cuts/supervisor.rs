@@ -127,6 +127,7 @@ impl Engine {
             .services
             .get(&message.directory)
             .is_none_or(|it| it.token != message.token || self.has_turn_ended(it))
+            || self.is_without_cuts(&message.directory)
         {
             (request.reply)(Answer::PauseService(PauseAnswer::NoTurn));
             return Ok(());

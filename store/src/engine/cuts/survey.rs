@@ -119,10 +119,7 @@ impl Engine {
             return if mark.is_tree { self.mark_entries(service, path) } else { Ok(()) };
         }
         let (row, record) = (self.row_at_path(path)?.map(|(_, row)| row), self.logged_at(path)?);
-        let known = match service.draft.entries.get(path) {
-            Some(entry) => entry.as_ref().map(|it| it.seen.stat),
-            None => row.as_ref().and_then(|it| it.seen.as_ref()).map(|it| it.stat),
-        };
+        let known = self.known_for_cut(&service.draft, path)?;
         let sight = match self.find_for_cut(&mut service.draft, path, record.as_ref())? {
             Finding::Exempt => {
                 service.draft.entries.remove(path);
@@ -132,6 +129,9 @@ impl Engine {
             Finding::Nothing => None,
         };
         let now = sight.as_ref().map(|it| it.stat);
+        if service.only_adds() && !self.takes_late(path, known, now)? {
+            return Ok(());
+        }
         let is_other = known.zip(now).is_none_or(|(known, now)| !known.same_inode(&now));
         let is_even = row
             .as_ref()
@@ -183,11 +183,7 @@ impl Engine {
         marks: &CutMarks,
     ) -> Result<Option<RelPath>, Fatal> {
         for (path, mark) in marks.all() {
-            let known = match draft.entries.get(path) {
-                Some(entry) => entry.as_ref().map(|it| it.seen.stat),
-                None => self.row_at_path(path)?.and_then(|(_, row)| row.seen).map(|it| it.stat),
-            };
-            let is_same = match (known, self.disk.folder.look(path)) {
+            let is_same = match (self.known_for_cut(draft, path)?, self.disk.folder.look(path)) {
                 // The entries of a directory have marks of their own.
                 (Some(known), Found::Present(now)) if now.kind == Kind::Directory => {
                     known.same_inode(&now)
@@ -203,6 +199,18 @@ impl Engine {
             }
         }
         Ok(None)
+    }
+
+    /// What was last seen at a path, by the survey or else by the rows.
+    pub(super) fn known_for_cut(
+        &self,
+        draft: &CutDraft,
+        path: &RelPath,
+    ) -> Result<Option<Stat>, Fatal> {
+        Ok(match draft.entries.get(path) {
+            Some(entry) => entry.as_ref().map(|it| it.seen.stat),
+            None => self.row_at_path(path)?.and_then(|(_, row)| row.seen).map(|it| it.stat),
+        })
     }
 
     /// Looks at a path on the disk.
@@ -415,7 +423,8 @@ impl Engine {
                 && !self.disk.folder.look(from).may_be(|it| it.same_inode(stat))
         };
         let from = logged.filter(|from| {
-            from != path && !service.draft.unmovable.contains(path) && has_left(from)
+            let may_move = !service.draft.unmovable.contains(path) && !service.only_adds();
+            from != path && may_move && has_left(from)
         });
         if let Some(from) = &from
             && !service.draft.entries.contains_key(from)

@@ -109,8 +109,15 @@ impl Engine {
             .map_or(CutMode::Off, |it| it.cuts)
     }
 
+    /// Whether the rule `defaults` keeps a service from having cuts, and they are off.
+    pub(super) fn is_without_cuts(&self, directory: &RelPath) -> bool {
+        self.index.rules().has_former_defaults(directory)
+            && self.logged_mode(directory) == CutMode::Off
+    }
+
     fn wanted_mode(&self, service: &ServiceCuts) -> CutMode {
         match (self.logged_mode(&service.directory), service.supervisor.can_pause) {
+            _ if self.index.rules().has_former_defaults(&service.directory) => CutMode::Off,
             (CutMode::On, _) if !self.cuts.directories.contains_key(&service.directory) => {
                 CutMode::Off
             }

@@ -187,8 +187,7 @@ fn the_busiest_paths_are_named_on_every_host() {
     share(&mut fleet, 1, "middle", &"y".repeat(1_000));
     for at in 0..2 {
         let busiest = fleet.hosts[at].engine().store_status().unwrap().busiest;
-        let first: Vec<_> =
-            busiest.iter().map(|(path, bytes)| (path.to_string(), *bytes)).collect();
+        let first: Vec<_> = busiest.iter().map(|it| (it.path.to_string(), it.bytes)).collect();
         let expected = [("large", 100_000), ("middle", 1_000), ("small", 1)];
         assert_eq!(first, expected.map(|(path, bytes)| (path.to_owned(), bytes)));
     }

@@ -25,16 +25,21 @@ pub struct CutMark {
     pub suspicion: Suspicion,
     /// If it is a directory: whether all below it has to be looked at too.
     pub is_tree: bool,
+    /// Whether a file of this name was deleted, and not just renamed.
+    pub was_deleted: bool,
 }
 
 impl CutMark {
     /// For a name that has come or gone.
-    pub const TREE: Self = Self { suspicion: Suspicion::Unknown, is_tree: true };
+    pub const TREE: Self =
+        Self { suspicion: Suspicion::Unknown, is_tree: true, was_deleted: false };
+    /// For a file that was deleted.
+    pub const DELETED: Self = Self { was_deleted: true, ..Self::TREE };
 }
 
 impl From<Suspicion> for CutMark {
     fn from(suspicion: Suspicion) -> Self {
-        Self { suspicion, is_tree: false }
+        Self { suspicion, ..Self::default() }
     }
 }
 
@@ -48,6 +53,7 @@ impl CutMarks {
         let (known, mark) = (self.0.entry(path).or_default(), mark.into());
         known.suspicion = known.suspicion.max(mark.suspicion);
         known.is_tree |= mark.is_tree;
+        known.was_deleted |= mark.was_deleted;
     }
 
     /// As [`Self::insert`]. Too many marks, as of temporary names during an outage, become one for the tree at `top`.

@@ -264,6 +264,14 @@ impl ServiceRecord {
         self.turns.last().filter(|turn| !turn.is_sent)
     }
 
+    /// Whether a supervisor of 0.5.0 or later has reported on it. Before level 10, none could.
+    #[must_use]
+    pub fn has_reports(&self) -> bool {
+        let is_reported =
+            |turn: &Turn| turn.phase != TurnPhase::Claimed || turn.cuts != CutMode::Off;
+        !self.hosts.is_empty() || !self.cut_runs.is_empty() || self.turns.iter().any(is_reported)
+    }
+
     /// Whether it runs with cuts or did so last, so that its past is taken back in whole cuts.
     #[must_use]
     pub fn uses_cuts(&self) -> bool {

@@ -2,6 +2,7 @@
 
 mod cuts;
 mod late_writes;
+mod older_promises;
 mod orders;
 mod pausing;
 pub(crate) mod pinned;
