@@ -178,7 +178,7 @@ planted: ## put known bugs into a copy, one at a time, and check that the tests 
 	tests/planted/run
 
 ##@ Tests with real daemons
-.PHONY: test-cluster test-names test-snapshot test-nginx test-releases test-upgrade
+.PHONY: test-cluster test-names test-snapshot test-nginx test-releases test-upgrade test-former
 
 test-cluster: $(BUILT) ## run the tests with real daemons (T=part-of-a-name HOSTS=netns); with N other than 3, one short test
 	$(TESTED) NODES=$(N) HOSTS=$(HOSTS) \
@@ -204,6 +204,9 @@ test-upgrade: $(BUILT) ## upgrade a cluster of each release node by node, and go
 	set -e; FORMER=; for commit in $(FROM); do FORMER+=$${FORMER:+:}$$(scripts/build-release $$commit); done; \
 	  NEXT=$(if $(filter 1,$(NEXT_LEVEL)),$$(scripts/build-next)); export FORMER NEXT; \
 	  $(TESTED) RUNS=$(RUNS) SEED=$(or $(SEED),1) NODES=$(or $(NODES),$(N)) cargo run -q -p pickbox-tests --bin upgrade
+
+test-former: $(BUILT) ## run the cluster tests of the latest release (or FROM=COMMIT), unchanged, against these programs (T=part-of-a-name HOSTS=netns)
+	$(TESTED) NODES=3 HOSTS=$(HOSTS) scripts/test-former $(lastword $(FROM)) --test-threads=$(JOBS) $(T)
 
 ##@ Long runs with real daemons
 .PHONY: hammer lone recorder bank drill linearize year
@@ -264,6 +267,10 @@ test-service: $(if $(PACKAGE),,build) ## follow docs/reference/failover.md with 
 .PHONY: test-leaving
 test-leaving: $(if $(PACKAGE),,build) ## retire all hosts of a cluster on Debian containers, and remove the package; needs root
 	tests/system/leaving "$(DEB)" $(dir $(BIN))leaving
+
+.PHONY: test-going-back
+test-going-back: $(if $(PACKAGE),,build) ## upgrade Debian containers with a service, a hook and a mirror from the latest release (or FROM=COMMIT), and go back; needs root
+	former=$$(scripts/build-release $(lastword $(FROM))) && tests/system/going-back "$(DEB)" "$${former%/*}" $(dir $(BIN))going-back
 
 .PHONY: test-replace
 test-replace: $(if $(PACKAGE),,build) ## add, replace and restore Debian containers with nginx, an alert and a service from a saved setup; needs root

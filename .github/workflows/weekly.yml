@@ -26,6 +26,21 @@ jobs:
           # The releases are built from the history.
           fetch-depth: 0
       - run: make test-upgrade RUNS=3
+  former-releases:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        release: [5a7a675, b27f6bd]
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          fetch-depth: 0
+      # Some tests run programs as other users, who must get to them.
+      - run: chmod a+x "$HOME"
+      - run: scripts/setup
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" make test-former test-going-back HOSTS=netns FROM=${{ matrix.release }}
   containers:
     runs-on: ubuntu-24.04
     timeout-minutes: 60

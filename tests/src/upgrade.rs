@@ -4,10 +4,11 @@
 //! asked for after it. At rest everything that was acknowledged is there, and what was saved last on every node,
 //! all digests are equal, and no node complains. Once the upgrade is finished all go by the rules of the next
 //! version. If that has a new level, the former one refuses to work with what they left; otherwise it still works.
-//! First of all, this version's client must work with the former daemons.
+//! First of all, this version's client must work with the former daemons. A service of the release runs throughout.
 
 mod behaviour;
 mod client;
+mod service;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,6 +19,7 @@ use std::time::Duration;
 use pickbox_raft::clock;
 use pickbox_store::node_status::Rules;
 
+use self::service::Service;
 use crate::cluster::{Cluster, Load, Signal};
 
 /// Files that are there before.
@@ -83,7 +85,9 @@ pub fn run(options: &Options) -> Report {
         cluster.write(number % nodes, &path, format!("{number} of seed {seed}"));
     }
     cluster.await_agreement();
+    let mut service = None;
     if *beginning == Beginning::Release {
+        service = Service::start(&cluster, former, levels(&cluster).level);
         // The way back must work after this version has made conflict copies, too.
         restart_all(&mut cluster, next);
         behaviour::is_as_released(&cluster, levels(&cluster).level);
@@ -126,6 +130,9 @@ pub fn run(options: &Options) -> Report {
                 cluster.describe()
             );
         }
+    }
+    if let Some(service) = service {
+        service.check_upgraded(&cluster);
     }
     behaviour::is_new(&cluster);
     if has_new_level {

@@ -1,0 +1,148 @@
+//! A service of a release outlasts the upgrade with its behaviour, and that release's client reads each later state.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use pickbox_store::agreed::level::Level;
+use pickbox_store::cuts::CutMode;
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::cluster::{Cluster, tool_program};
+
+/// It runs each file `job` in the directory of the service.
+const SERVICE: &str = r#"while sleep 0.05; do [ -e job ] && (cd "$0"; sh) <job && rm job; done"#;
+/// The commands of 0.4.0 that read the state of the cluster, and the one that came with 0.5.0.
+const READING: [&str; 9] = [
+    "status",
+    "status --json",
+    "snapshot list",
+    "held --all",
+    "rule list",
+    "why app/turn",
+    "log app",
+    "ls -l app",
+    "top --once",
+];
+const READING_RECORDS: &str = "service list";
+
+/// The supervisors of the service in `app`, on the first two nodes.
+#[derive(Debug)]
+pub(super) struct Service {
+    former: PathBuf,
+    level: Level,
+    supervisors: Vec<Child>,
+}
+
+impl Service {
+    /// Starts it with the client of a release that has this level; `None` if that has no services.
+    pub(super) fn start(cluster: &Cluster, former: &Path, level: Level) -> Option<Self> {
+        (level >= Level::UNTRACK && cluster.count() >= 3).then(|| {
+            let mut service =
+                Self { former: former.with_file_name("pickbox"), level, supervisors: Vec::new() };
+            fs::create_dir(cluster.path(0, "app")).expect("a directory");
+            service.supervise(cluster, &service.former.clone());
+            work(cluster, "echo former >turn");
+            service
+        })
+    }
+
+    fn supervise(&mut self, cluster: &Cluster, program: &Path) {
+        self.stop();
+        for node in 0..2 {
+            let mut own = Command::new(program);
+            own.args([
+                "own",
+                "--ttl",
+                "10m",
+                "--addr",
+                &cluster.daemon(node).admin_address().to_string(),
+            ]);
+            own.args(["app", "--", "sh", "-c", SERVICE]).arg(cluster.path(node, "app"));
+            self.supervisors.push(
+                own.current_dir(cluster.root())
+                    .stdin(Stdio::null())
+                    .stderr(Stdio::null())
+                    .spawn()
+                    .expect("pickbox"),
+            );
+            cluster.await_that("the service and its standby", |cluster| {
+                let writer = cluster.status(0).and_then(|mut it| it.writers.pop());
+                writer.is_some_and(|it| {
+                    it.is_running && it.writer == "node1" && it.standbys.len() == node
+                })
+            });
+        }
+    }
+
+    /// The standby goes first, so that it does not take over.
+    fn stop(&mut self) {
+        while let Some(mut supervisor) = self.supervisors.pop() {
+            let _ = kill_process(Pid::from_child(&supervisor), Signal::TERM);
+            let _ = supervisor.wait();
+        }
+    }
+
+    /// After `finish-upgrade`: leads the service through the states of this version, and then retires it.
+    pub(super) fn check_upgraded(mut self, cluster: &Cluster) {
+        work(cluster, "echo upgraded >>turn");
+        cluster.await_content("app/turn", "former\nupgraded\n");
+        self.supervise(cluster, &tool_program());
+        work(cluster, "mkdir many; for i in $(seq 2000); do echo $i >many/$i; done");
+        let has_former_defaults = cluster.pickbox(0, &["rule", "list"]).0.contains("0.4");
+        assert_eq!(has_former_defaults, self.level == Level::UNTRACK);
+        if has_former_defaults {
+            assert_eq!(cut_mode(cluster), Some(CutMode::Off));
+            self.read(cluster, "app");
+            cluster.assert_prints(0, &["rule", "unset", "/app", "defaults"], 0, &[]);
+        }
+        cluster.await_that("cuts", |cluster| cut_mode(cluster) == Some(CutMode::On));
+        cluster.assert_prints(0, &["rule", "set", "/app", "open=skip"], 0, &[]);
+        self.read(cluster, "open=skip");
+        work(cluster, "rm -r many");
+        self.read(cluster, "is pinned");
+        cluster.assert_prints(0, &["approve", "--all"], 0, &[]);
+        cluster.assert_prints(0, &["service", "stop", "app"], 0, &[]);
+        self.read(cluster, "app");
+        self.stop();
+        cluster.assert_prints(0, &["rule", "unset", "/app"], 0, &[]);
+    }
+
+    /// The former client understands all answers, and its status has this text.
+    fn read(&self, cluster: &Cluster, text: &str) {
+        let newer = (self.level >= Level::SERVICES).then_some(READING_RECORDS);
+        for line in READING.into_iter().chain(newer) {
+            let mut client = Command::new(&self.former);
+            client
+                .args(line.split(' '))
+                .args(["--addr", &cluster.daemon(0).admin_address().to_string()]);
+            let output = client.current_dir(cluster.root()).output().expect("the former client");
+            let printed = String::from_utf8_lossy(&output.stdout);
+            let is_verdict = output.status.code() == Some(1)
+                && ["status", "held", "top", "why"].iter().any(|it| line.starts_with(it));
+            let is_understood = output.status.success() || is_verdict && output.stderr.is_empty();
+            assert!(
+                is_understood && (line != "status" || printed.contains(text)),
+                "{line}: {output:?}"
+            );
+        }
+    }
+}
+
+impl Drop for Service {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+fn cut_mode(cluster: &Cluster) -> Option<CutMode> {
+    cluster.status(0)?.writers.pop()?.cut_mode()
+}
+
+/// Has the service run a script, and flushes its writer.
+fn work(cluster: &Cluster, script: &str) {
+    let [draft, job] = ["draft", "job"].map(|name| cluster.root().join(name));
+    fs::write(&draft, script).and_then(|()| fs::rename(draft, &job)).expect("a job");
+    cluster.await_that(script, |_| !job.exists());
+    cluster.assert_prints(0, &["flush"], 0, &[]);
+}
