@@ -200,7 +200,7 @@ pub(crate) fn run_owned(
         say(format_args!(
             "pickbox: --max-pause has no effect, because the rule defaults=0.4 keeps this service without cuts. To \
              turn them on, run `pickbox rule unset {} defaults`.",
-            shell_word(&pattern.to_string())
+            shell_word(pattern.as_str())
         ));
     }
     let is_unlimited =
