@@ -104,7 +104,7 @@ impl Engine {
                 notices.push(format!(
                     "{path}: several hosts keep appending to this file ({}). Appends are not merged, so \
                      lines that are written at the same time end up in conflict copies or only in the \
-                     history. If it is a log, give each host its own, for example with the host name in the file \
+                     history. If it is a log, give each host its own log file, for example with the host name in its \
                      name, or add the file to .pickboxignore",
                     names.join(", ")
                 ));
