@@ -34,8 +34,8 @@ fn no_row_of_a_program_outside_the_service_lacks_its_file() {
             let check = r#"rm -rf copy; "$P" export $A app --to copy >&2 && python3 outsider.py copy check"#;
             states += u32::from(finish(start(&cluster, 1, check), 0, "").trim() != "0");
         }
-        let (status, _) = cluster.pickbox(0, &["status"]);
-        assert!(!status.contains(".pickboxignore"), "{status}");
+        let (said, _) = cluster.pickbox(0, &["status"]);
+        assert!(!said.contains(".pickboxignore"), "{said}");
         fs::write(cluster.folder(0).with_file_name("stop"), "").unwrap();
         finish(program, 0, "");
         stop(owner);
