@@ -1,12 +1,12 @@
 //! Keeps the rows of SQLite databases together with their files when a process outside the service writes both.
 //!
 //! Such a process is not paused, so it can close a file and commit its row between the survey and the copy of the
-//! database. The pause therefore ends with a second survey, which only adds *late files*. It leaves out deletions and the
-//! databases themselves, because these may be newer than the copies. Its marks stay for the next cut.
+//! database. The pause therefore ends with a second survey, which only adds *late files*. It leaves out the databases
+//! themselves, because these may be newer than the copies, and a deletion makes it fail. Its marks stay for the next cut.
 
 use super::draft::CutDraft;
 use super::service::{Interruption, ServiceCuts};
-use crate::cuts::marks::CutMark;
+use crate::cuts::marks::{CutMark, CutMarks};
 use crate::engine::state::Engine;
 use crate::folder::{Found, Stat};
 use crate::name::RelPath;
@@ -28,7 +28,7 @@ impl Engine {
         service: &mut ServiceCuts,
     ) -> Result<(), Interruption> {
         let marks = self.cuts.directories.get(&service.directory).map(|it| it.marks().clone());
-        for (path, mark) in marks.iter().flat_map(|it| it.all()) {
+        for (path, mark) in marks.iter().flat_map(CutMarks::all) {
             if self.is_late(&service.draft, path, *mark)? {
                 service.draft.unsurveyed.insert(path.clone(), *mark);
             }
@@ -45,13 +45,11 @@ impl Engine {
         if path.split().is_some_and(|(_, name)| SideFile::parse_name(&name).is_some()) {
             return Ok(false);
         }
+        // A row of the copy may name the deleted file, whether that was the surveyed one or a later one of its name.
+        if mark.was_deleted && !self.is_ignored_in_cut(draft, path, false)? {
+            return Err(Interruption::File(path.clone(), Obstacle::Changed));
+        }
         match (self.known_for_cut(draft, path)?, self.disk.folder.look(path)) {
-            // A row may have named it while the database was copied.
-            (None, Found::Absent)
-                if mark.was_deleted && !self.is_ignored_in_cut(draft, path, false)? =>
-            {
-                Err(Interruption::File(path.clone(), Obstacle::Changed))
-            }
             (_, Found::Absent) => Ok(false),
             (Some(known), Found::Present(now)) if known.same_to_ctime(&now) && !mark.is_tree => {
                 let secured = draft.entries.get(path).and_then(|it| it.as_ref()?.secured());
