@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 /// The crates that a daemon is made of.
-pub const ROOMS: [&str; 17] = [
+pub const ROOMS: [&str; 18] = [
     "raft/core",
     "raft",
     "store/types",
@@ -26,6 +26,7 @@ pub const ROOMS: [&str; 17] = [
     "cli/mirror",
     "cli/hooks",
     "cli/setup",
+    "cli/site",
     "cli",
 ];
 

@@ -17,7 +17,7 @@ mod tests {
     };
 
     /// Each crate with those of the house that it may name, from the bottom up. Arrows go down.
-    const CRATES: [(&str, &str, &[&str]); 18] = [
+    const CRATES: [(&str, &str, &[&str]); 19] = [
         ("raft/core", "pickbox-raft-core", &[]),
         ("raft", "pickbox-raft", &["pickbox-raft-core"]),
         ("store/types", "pickbox-types", &["pickbox-raft"]),
@@ -98,6 +98,20 @@ mod tests {
             ],
         ),
         (
+            "cli/site",
+            "pickbox-site",
+            &[
+                "pickbox-admin",
+                "pickbox-client",
+                "pickbox-hooks",
+                "pickbox-host",
+                "pickbox-raft",
+                "pickbox-setup",
+                "pickbox-store",
+                "pickbox-supervisor",
+            ],
+        ),
+        (
             "cli",
             "pickbox-cli",
             &[
@@ -110,6 +124,7 @@ mod tests {
                 "pickbox-mirror",
                 "pickbox-raft",
                 "pickbox-setup",
+                "pickbox-site",
                 "pickbox-store",
                 "pickbox-supervisor",
                 "pickbox-trees",
@@ -181,7 +196,7 @@ mod tests {
     }
 
     /// The code of clients. The doors are the daemon's, which runs for long, in a sandbox and in simulations.
-    const CLIENTS: [&str; 14] = [
+    const CLIENTS: [&str; 15] = [
         "admin/src/client/",
         "admin/src/files/client/",
         "cli/copies/",
@@ -189,10 +204,11 @@ mod tests {
         "cli/hooks/",
         "cli/host/src/files/",
         "cli/host/src/installed/",
-        "cli/host/src/programs.rs",
+        "cli/host/src/host.rs",
         "cli/host/src/systemd.rs",
         "cli/mirror/",
         "cli/setup/",
+        "cli/site/",
         "cli/src/commands/",
         "cli/src/shared/",
         "cli/supervisor/",
@@ -630,11 +646,11 @@ mod tests {
         "cli/host/src/installed/",
         "cli/host/src/settings/secret_file.rs",
         "cli/setup/src/",
+        "cli/site/src/",
+        "cli/host/src/host.rs",
         "cli/src/commands/export/",
         "cli/src/commands/get.rs",
         "cli/src/commands/hook/",
-        "cli/src/commands/host/",
-        "cli/src/commands/service/",
         "cli/src/commands/token.rs",
         "cli/src/shared/local_files.rs",
         "cli/supervisor/src/marker.rs",

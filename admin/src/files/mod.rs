@@ -430,6 +430,7 @@ impl fmt::Display for FileCommand {
             }
             Self::Locks => Ok(()),
             Self::Unlock { path, token } => write!(f, " {} {token}", word(path)),
+            Self::Once { key, ttl, .. } if ttl.is_zero() => write!(f, " {}", words::text_word(key)),
             Self::Once { key, ttl, ticket } => {
                 write!(f, " {} {}s {ticket}", words::text_word(key), ttl.as_secs())
             }

@@ -248,11 +248,15 @@ fn parse_unlock(_: &[u8], rest: &[u8]) -> Result<FileCommand, Refusal> {
 }
 
 fn parse_once(_: &[u8], rest: &[u8]) -> Result<FileCommand, Refusal> {
-    const USAGE: &str = "usage: ONCE key TTL TICKET, where the key has 1 to 1024 bytes, TTL is a duration such \
+    const USAGE: &str = "usage: ONCE key [TTL TICKET], where the key has 1 to 1024 bytes, TTL is a duration such \
          as 30s, 5m or 24h, at most 366 days, and TICKET is a random number";
     let mut words = Words::of(rest)?;
     let key = words.next().filter(|key| KEY_BYTES.contains(&key.len()));
-    let ttl = words.next().and_then(|word| parse_ttl(&word, &KEY_TTL_MS));
+    let Some(ttl) = words.next() else {
+        let key = key.ok_or_else(|| bad(USAGE))?;
+        return Ok(FileCommand::Once { key, ttl: Duration::ZERO, ticket: 0 });
+    };
+    let ttl = parse_ttl(&ttl, &KEY_TTL_MS);
     let ticket = words.next().and_then(|word| parse_number(&word));
     words.end(USAGE)?;
     match (key, ttl, ticket) {

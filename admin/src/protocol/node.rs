@@ -15,7 +15,7 @@ use pickbox_types::name::RelPath;
 use pickbox_types::requests::{ConflictKey, HoldChoice};
 use pickbox_types::rules::RuleChange;
 use pickbox_types::scrub::ScrubKind;
-use pickbox_types::services::{ServiceChange, ServiceRecord};
+use pickbox_types::services::{ListedService, ServiceChange};
 use pickbox_types::why::{RuleLine, WhyReport};
 use serde::{Deserialize, Serialize};
 
@@ -337,7 +337,7 @@ pub enum Reply {
     /// What forgetting a path concerns.
     Forgotten(Box<ForgetReport>),
     /// To [`Request::Services`].
-    Services(Vec<ServiceRecord>),
+    Services(Vec<ListedService>),
     /// To [`Request::PauseService`].
     PauseService(PauseAnswer),
     /// To [`Request::Rules`], the oldest first.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use pickbox_types::cuts::PAUSE_MAX_MS_ENDED;
 use pickbox_types::cuts::open::PauseReport;
 use pickbox_types::requests::Freshness;
+use pickbox_types::services::Notice;
 use pickbox_types::services::{
     SERVICE_NAME_BYTES_MAX, SERVICES_MAX, ServiceAction, ServiceChange, ServiceRefusal,
     is_service_name,
@@ -47,6 +48,14 @@ fn parse_change(json: &[u8]) -> Result<ServiceChange, Refusal> {
             if node.len() > SERVICE_NAME_BYTES_MAX =>
         {
             Err(refusal(ServiceRefusal::NoSuchNode))
+        }
+        ServiceAction::Notice(Some(it)) if *it != Notice::new(&it.text, it.is_bar) => {
+            Err(bad("the notice is too long, or has a control character"))
+        }
+        ServiceAction::Define(parts)
+            if parts.flags().any(|(_, it)| it.contains(char::is_control)) =>
+        {
+            Err(bad("a part of the service has a control character"))
         }
         _ => Ok(change),
     }
@@ -91,7 +100,7 @@ pub(crate) fn refusal(reason: ServiceRefusal) -> Refusal {
         }
         ServiceRefusal::NeedsUpgrade => (
             Code::Blocked,
-            "the cluster still uses the format of an earlier version, which has no services: upgrade all nodes, then \
+            "the cluster still uses the format of an earlier version, which lacks this: upgrade all nodes, then \
              run `pickbox finish-upgrade`",
         ),
         ServiceRefusal::NoSuchService => (

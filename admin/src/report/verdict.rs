@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::advice::Adviser;
 use crate::report::node_report::NodeReport;
-use crate::report::problems::{Problem, ProblemKind, of_hook, of_members};
+use crate::report::problems::{Problem, ProblemKind, is_explained, of_hook, of_members};
 use crate::report::status::{Role, StatusReport};
 
 /// The answer to "is everything well?".
@@ -54,21 +54,23 @@ impl StatusReport {
         self.judged_with(Vec::new())
     }
 
-    /// The same, with problems of mirrors that the fields do not show.
+    /// The same, with problems of mirrors and of supervisors that the fields do not show.
     #[must_use]
-    pub fn judged_with(mut self, of_mirrors: Vec<Problem>) -> Self {
+    pub fn judged_with(mut self, further: Vec<Problem>) -> Self {
         let of_data = self.judge_service_data();
         self.reasons = if self.role == Role::Mirror {
             let hooks = self.nodes.iter().flat_map(NodeReport::hooks);
             let of_hooks = hooks.flat_map(|hook| of_hook(&self.node_id, hook));
-            of_mirrors.into_iter().chain(of_hooks).map(Problem::on_mirror).collect()
+            further.into_iter().chain(of_hooks).map(Problem::on_mirror).collect()
         } else if self.is_removed {
             of_members(&self)
         } else {
             let of_members = of_members(&self);
             self.drop_lost_standbys(&of_members);
             let missing = self.missing_services(&of_members);
-            [of_members, self.writer_problems(), missing, of_data, of_mirrors].concat()
+            let mut of_services = [self.writer_problems(), missing].concat();
+            of_services.retain(|it| !is_explained(it, &further));
+            [of_members, of_services, of_data, further].concat()
         };
         self.verdict = ClusterVerdict::of(self.reasons.iter().map(|problem| problem.kind));
         self.upgrade = self.upgrade_words();

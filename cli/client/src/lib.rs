@@ -17,6 +17,7 @@ mod past_reader;
 mod path_trace;
 mod path_word;
 pub mod preview;
+pub mod progress;
 mod reading;
 pub mod rules;
 mod running;

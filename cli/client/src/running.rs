@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use pickbox_host::settings::config::{Configuration, Variables};
 use pickbox_host::text::words;
 use pickbox_raft::credentials::{self, Uid};
+use pickbox_store::folder::processes;
 
 /// The flags of a daemon that decide its admin address.
 const ADDRESS_FLAGS: [&str; 3] = ["--host", "--port", "--admin-port"];
@@ -30,8 +31,7 @@ pub(super) fn daemons() -> BTreeMap<SocketAddr, Option<PathBuf>> {
         Some((address, folder(&words, process).filter(|_| is_listener)))
     };
     let mut found: BTreeMap<SocketAddr, Vec<PathBuf>> = BTreeMap::new();
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    for (address, folder) in processes.filter_map(|process| daemon(&process.path())) {
+    for (address, folder) in processes::all().filter_map(|process| daemon(&process.path())) {
         found.entry(address).or_default().extend(folder);
     }
     // The network namespace of another user's process is hidden, so several may seem to have one address.

@@ -7,7 +7,7 @@ use pickbox_store::name::RelPath;
 use pickbox_store::pattern::Pattern;
 use pickbox_store::requests::Freshness;
 use pickbox_store::rules::{Rule, RuleSet};
-use pickbox_store::services::{ServiceAction, ServiceChange, ServiceRecord};
+use pickbox_store::services::{ListedService, ServiceAction, ServiceChange, ServiceRecord};
 use pickbox_store::why::RuleLine;
 
 use crate::ask::{ask_ok, parse};
@@ -20,6 +20,14 @@ pub fn fetch_services(
     target: &Target,
     freshness: Freshness,
 ) -> Result<Vec<ServiceRecord>, CliError> {
+    Ok(fetch_listed(target, freshness)?.into_iter().map(|it| it.record).collect())
+}
+
+/// The same with their details.
+///
+/// # Errors
+/// If the node cannot be reached, or refuses.
+pub fn fetch_listed(target: &Target, freshness: Freshness) -> Result<Vec<ListedService>, CliError> {
     match ask_ok(target, services::list_line(freshness)) {
         Err(error) if error.code() == Some(Code::UnknownCommand) => Ok(Vec::new()),
         answer => parse(&answer?),

@@ -21,6 +21,7 @@ pub mod journal;
 mod launcher;
 mod link_health;
 pub mod live_link;
+pub mod management;
 mod notices;
 mod notifier;
 pub mod readers;

@@ -1,39 +1,48 @@
 //! Runs `systemctl`, and reads the properties of units.
 
-use std::process::{Command, Stdio};
-
-use pickbox_raft::terminal::shell_word;
-
+use crate::Host;
 use crate::exit::CliError;
 
 /// The name of the drop-in files that keep a service from starting on a standby.
 pub const STANDBY_DROP_IN: &str = "pickbox-own.conf";
+/// The start of the name of those that keep it off while it has no supervisor.
+pub const OFF_SWITCH: &str = "pickbox-off-";
 
-/// `systemctl` without arguments or input.
-#[must_use]
-pub fn systemctl_command() -> Command {
-    let mut command = Command::new("systemctl");
-    // Newer versions would report their exit status as that of the calling unit.
-    command.env_remove("NOTIFY_SOCKET").stdin(Stdio::null());
-    command
-}
-
-/// Runs `systemctl` with these arguments, and returns its output.
-///
-/// # Errors
-/// If it cannot be run, or fails.
-pub fn systemctl(words: &[&str]) -> Result<String, CliError> {
-    let output = systemctl_command().args(words).output();
-    let output = output.map_err(CliError::local("Cannot run systemctl"))?;
-    if output.status.success() {
-        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+impl Host<'_> {
+    /// Runs `systemctl` with these arguments, and returns its output.
+    ///
+    /// # Errors
+    /// If it cannot be run, or fails.
+    pub fn systemctl(&self, words: &[&str]) -> Result<String, CliError> {
+        self.run("systemctl", words)
     }
-    let words: Vec<_> = words.iter().map(shell_word).collect();
-    let why = match String::from_utf8_lossy(&output.stderr).trim().trim_end_matches('.') {
-        "" => output.status.to_string(),
-        why => why.to_owned(),
-    };
-    Err(CliError::Cluster(format!("`systemctl {}` failed: {why}.", words.join(" "))))
+
+    /// Reads the properties whose `names` are separated by commas. A unit that does not exist has them too.
+    ///
+    /// # Errors
+    /// If systemd does not answer.
+    pub fn unit(&self, unit: &str, names: &str) -> Result<UnitProperties, CliError> {
+        self.systemctl(&["show", "--property", names, "--", unit]).map(UnitProperties)
+    }
+
+    /// The same for several units, in their order. Each has its `Id` too.
+    ///
+    /// # Errors
+    /// If systemd does not answer.
+    pub fn units(
+        &self,
+        units: &[impl AsRef<str>],
+        names: &str,
+    ) -> Result<Vec<UnitProperties>, CliError> {
+        if units.is_empty() {
+            return Ok(Vec::new());
+        }
+        let names = format!("Id,{names}");
+        let mut words = vec!["show", "--property", &names, "--"];
+        words.extend(units.iter().map(AsRef::as_ref));
+        let text = self.systemctl(&words)?;
+        Ok(text.split_terminator("\n\n").map(|it| UnitProperties(it.to_owned())).collect())
+    }
 }
 
 /// The output of `systemctl show` for one unit.
@@ -41,14 +50,6 @@ pub fn systemctl(words: &[&str]) -> Result<String, CliError> {
 pub struct UnitProperties(pub String);
 
 impl UnitProperties {
-    /// Reads the properties whose `names` are separated by commas. A unit that does not exist has them too.
-    ///
-    /// # Errors
-    /// If systemd does not answer.
-    pub fn read(unit: &str, names: &str) -> Result<Self, CliError> {
-        systemctl(&["show", "--property", names, "--", unit]).map(Self)
-    }
-
     /// The value of a property. It is empty if the unit does not have the property.
     #[must_use]
     pub fn get(&self, name: &str) -> &str {

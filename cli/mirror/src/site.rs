@@ -9,6 +9,7 @@ use pickbox_copies::{CopyFailure, HostRights, HostUser, KeptDirectory, OtherFile
 use pickbox_host::exit::CliError;
 use pickbox_host::private_directory::open_work_dir;
 use pickbox_raft::terminal::shell_path;
+use pickbox_store::folder::processes;
 use pickbox_store::folder::{Accounts, Folder, Whereabouts};
 use pickbox_store::lease::ignore_sigio;
 use pickbox_store::name::Name;
@@ -110,8 +111,8 @@ fn may_be_mounted(name: &Name) -> bool {
         let table = fs::read(process.join("mountinfo")).unwrap_or_default();
         table.split(|byte| *byte == b'\n').any(|line| is_mount_of(line, name.as_bytes()))
     };
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten().map(|entry| entry.path());
-    processes
+    processes::all()
+        .map(processes::Process::path)
         .filter(|process| {
             fs::read_link(process.join("ns/mnt")).map_or(true, |space| seen.insert(space))
         })

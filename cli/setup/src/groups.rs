@@ -103,7 +103,7 @@ pub(super) fn settings_text<'a>(
     let file = instance.settings();
     if !steps.iter().any(|step| matches!(step, SetupStep::Write { path, .. } if *path == file)) {
         let (unit, text) = (instance.unit(), host.text(&file.display().to_string()));
-        let was_active = host.run("systemctl", &["is-active", &unit]).is_ok();
+        let was_active = host.systemctl(&["is-active", &unit]).is_ok();
         let restart = SetupStep::systemctl("restart", &unit);
         // The daemon is stopped first, or the old one would answer for the new one.
         let stop = SetupStep::Stop { unit, was_active };

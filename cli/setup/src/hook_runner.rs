@@ -25,7 +25,7 @@ pub(super) fn start(
     if host_state::check(host).is_err() {
         return Ok(false);
     }
-    let found = Unit::parse(&host.run("systemctl", &["show", unit::PROPERTIES, UNIT])?);
+    let found = Unit::read(host, UNIT)?;
     let mut steps = Vec::new();
     if !found.is_there {
         // A masked unit is a link in the first of these, and must stay.

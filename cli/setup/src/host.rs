@@ -1,4 +1,4 @@
-//! The host that is set up: all access to its files, and to the programs that change it.
+//! The changes that a setup makes to the files of a host, and how each is taken back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -6,14 +6,11 @@ use std::io::{self, ErrorKind};
 use std::ops::Deref;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
 use pickbox_host::exit::CliError;
 use pickbox_host::files::{self, Directory, Inode, PRIVATE_FILE, PUBLIC_DIRECTORY, Replacement};
-use pickbox_host::installed::host_files::HostFiles;
 use pickbox_mirror::is_of_mirror;
 use pickbox_raft::core::ids::ClusterId;
-use pickbox_raft::terminal::shell_word;
 use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 
 /// How many files are checked for their owners. The rest is assumed to have the same ones.
@@ -25,14 +22,8 @@ const NOBODYS: [&str; 2] = ["lost+found", ".pickbox-state"];
 /// The file that the state directory of a member has.
 pub(super) const IDENTITY: &str = "identity";
 
-/// Runs a program with these arguments. Returns its output, or the reason why it failed.
-pub(super) type Programs<'a> = dyn Fn(&str, &[&str]) -> Result<String, String> + 'a;
-
-/// This host, or a directory that takes its place in tests.
-pub(super) struct Host<'a> {
-    files: HostFiles,
-    programs: &'a Programs<'a>,
-}
+/// A host, with changes that can be taken back.
+pub(super) struct Host<'a>(pickbox_host::Host<'a>);
 
 /// A user of the host, with the group of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,33 +77,26 @@ pub(super) enum Former {
 impl Host<'static> {
     /// The host on which this program runs.
     pub(super) fn real() -> Self {
-        Self { files: HostFiles::real(), programs: &run_program }
+        Self(pickbox_host::Host::real())
     }
 }
 
 #[cfg(test)]
 impl<'a> Host<'a> {
-    pub(super) fn in_directory(root: &Path, programs: &'a Programs<'a>) -> Self {
-        Self { files: HostFiles::in_directory(root), programs }
+    pub(super) fn in_directory(root: &Path, programs: &'a pickbox_host::Programs<'a>) -> Self {
+        Self(pickbox_host::Host::in_directory(root, programs))
     }
 }
 
-impl Deref for Host<'_> {
-    type Target = HostFiles;
+impl<'a> Deref for Host<'a> {
+    type Target = pickbox_host::Host<'a>;
 
-    fn deref(&self) -> &HostFiles {
-        &self.files
+    fn deref(&self) -> &Self::Target {
+        &self.0
     }
 }
 
 impl Host<'_> {
-    pub(super) fn run(&self, program: &str, words: &[&str]) -> Result<String, CliError> {
-        (self.programs)(program, words).map_err(|why| {
-            let words: Vec<_> = words.iter().map(shell_word).collect();
-            CliError::Cluster(format!("`{program} {}` failed: {}.", words.join(" "), why.trim()))
-        })
-    }
-
     /// The highest directory at or above a path that is on the same mount, or that the path would be on.
     pub(super) fn mount_of(&self, path: &Path) -> PathBuf {
         let mount = |path: &Path| {
@@ -287,15 +271,4 @@ fn owners_below(top: &Path, owners: &mut BTreeSet<u32>) -> io::Result<usize> {
         }
     }
     Ok(count)
-}
-
-fn run_program(program: &str, words: &[&str]) -> Result<String, String> {
-    let output = Command::new(program).args(words).stdin(Stdio::null()).output();
-    let output = output.map_err(|error| error.to_string())?;
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    if output.status.success() {
-        return Ok(text(&output.stdout));
-    }
-    let why = text(&output.stderr);
-    Err(if why.trim().is_empty() { output.status.to_string() } else { why })
 }

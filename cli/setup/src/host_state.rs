@@ -142,8 +142,7 @@ pub(super) fn known(host: &Host<'_>, instance: Instance) -> Result<ExistingNode,
 
 /// The state of a node's unit, from systemd.
 pub(super) fn unit(host: &Host<'_>, instance: &Instance) -> Result<Unit, CliError> {
-    let told = host.run("systemctl", &["show", unit::PROPERTIES, &instance.unit()])?;
-    Ok(Unit::parse(&told))
+    Unit::read(host, &instance.unit())
 }
 
 /// The daemon beside this program, if a service can run it.

@@ -444,7 +444,7 @@ fn clear(host: &Host<'_>, request: &SetupRequest) {
     host.remove(&request.instance.token());
     if host.remove(&request.instance.drop_in_once()) {
         // Without the reload, systemd would use the drop-in file until the next boot.
-        let _ = host.run("systemctl", &["daemon-reload"]);
+        let _ = host.systemctl(&["daemon-reload"]);
     }
 }
 

@@ -75,8 +75,7 @@ impl MirrorPlan {
         let mirror =
             known.clone().map_or_else(|| place(host, &system, (arguments, request), folder), Ok)?;
         refuse_changes(host, request, &mirror)?;
-        let found =
-            Unit::parse(&host.run("systemctl", &["show", unit::PROPERTIES, &mirror.unit()])?);
+        let found = Unit::read(host, &mirror.unit())?;
         let is_running = found.is_active && !found.has_failed;
         let mut plan = Vec::new();
         // A mirror that follows has no use for a token, so a repeated command changes nothing.
@@ -145,7 +144,7 @@ pub(super) fn undo(
     arguments: &SetupArguments,
     mirror: &InstalledMirror,
 ) -> Result<Exit, CliError> {
-    let found = Unit::parse(&host.run("systemctl", &["show", unit::PROPERTIES, &mirror.unit()])?);
+    let found = Unit::read(host, &mirror.unit())?;
     let disable = SetupStep::Systemctl(vec!["disable".into(), "--now".into(), mirror.unit()]);
     let plan = Vec::from_iter((found.is_enabled || found.is_active).then_some(disable));
     let mut report = report(mirror, &plan);
@@ -318,7 +317,7 @@ fn drop_in(system: &SystemPaths, mirror: &InstalledMirror, command: &[PathBuf]) 
 }
 
 fn property(host: &Host<'_>, mirror: &InstalledMirror, name: &str) -> String {
-    let shown = host.run("systemctl", &["show", "--value", "--property", name, &mirror.unit()]);
+    let shown = host.systemctl(&["show", "--value", "--property", name, &mirror.unit()]);
     shown.unwrap_or_default().trim().to_owned()
 }
 

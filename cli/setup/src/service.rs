@@ -57,7 +57,7 @@ impl NodeService {
     /// # Errors
     /// If `systemctl` fails.
     pub fn stop(&self) -> Result<(), CliError> {
-        Host::real().run("systemctl", &["stop", &self.node.instance.unit()]).map(drop)
+        Host::real().systemctl(&["stop", &self.node.instance.unit()]).map(drop)
     }
 
     /// Starts it again if it ran when it was found.
@@ -70,7 +70,7 @@ impl NodeService {
 
     fn launch(&self) -> Result<(), CliError> {
         let unit = self.node.instance.unit();
-        Host::real().run("systemctl", &["start", "--no-block", &unit]).map(drop)
+        Host::real().systemctl(&["start", "--no-block", &unit]).map(drop)
     }
 
     /// Starts it, and waits until the node has a leader.

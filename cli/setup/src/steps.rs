@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use pickbox_host::exit::CliError;
 use pickbox_host::files;
+use pickbox_host::steps::{Procedure, Transcript};
 use pickbox_host::text::output::say;
 use pickbox_raft::token::Token;
 
@@ -154,7 +155,7 @@ impl Changes {
         let run = |words: &[String]| {
             let words: Vec<&str> = words.iter().map(String::as_str).collect();
             // An error here means that the command had no effect that needs to be undone.
-            let _ = host.run("systemctl", &words);
+            let _ = host.systemctl(&words);
         };
         self.commands.iter().rev().for_each(|words| run(words));
         self.former.iter().rev().for_each(|former| host.restore(former));
@@ -203,7 +204,7 @@ impl Changes {
             }
             SetupStep::Stop { unit, was_active } => {
                 self.stopped = was_active.then(|| unit.clone());
-                host.run("systemctl", &["stop", unit])?;
+                host.systemctl(&["stop", unit])?;
             }
             SetupStep::CopyState { from, to } => self.copy_state(host, from, to)?,
             SetupStep::RemoveState(path) => {
@@ -219,7 +220,7 @@ impl Changes {
                 let plain: Vec<&str> = words.iter().map(String::as_str).collect();
                 // Recorded first, since a command that fails may have had a part of its effect.
                 self.commands.extend(opposite(words));
-                host.run("systemctl", &plain)?;
+                host.systemctl(&plain)?;
             }
         }
         Ok(())
@@ -269,14 +270,27 @@ impl Changes {
 
 /// Carries out all steps. If one fails, the earlier ones are undone.
 pub(super) fn carry_out(host: &Host<'_>, steps: &[SetupStep]) -> Result<Changes, CliError> {
-    let mut changes = Changes::default();
-    for step in steps {
-        if let Err(error) = changes.add(host, step) {
-            changes.take_back(host);
-            return Err(CliError::Cluster(format!("{error} Nothing was set up.")));
-        }
+    let mut setup = Setup { host, changes: Changes::default() };
+    Transcript::default().carry_out(&mut setup, steps)?;
+    Ok(setup.changes)
+}
+
+struct Setup<'a> {
+    host: &'a Host<'a>,
+    changes: Changes,
+}
+
+impl Procedure for Setup<'_> {
+    type Step = SetupStep;
+
+    fn perform(&mut self, step: &SetupStep, _: &mut Transcript) -> Result<(), CliError> {
+        self.changes.add(self.host, step)
     }
-    Ok(changes)
+
+    fn recover(&mut self, _: &SetupStep, error: CliError, _: &mut Transcript) -> CliError {
+        std::mem::take(&mut self.changes).take_back(self.host);
+        CliError::Cluster(format!("{error} Nothing was set up."))
+    }
 }
 
 fn opposite(words: &[String]) -> Option<Vec<String>> {

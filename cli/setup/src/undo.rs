@@ -47,7 +47,7 @@ pub(super) fn undo(
         mark(host, &node.instance.unit());
     }
     if is_changed && !is_dry {
-        host.run("systemctl", &["disable", "--now", &node.instance.unit()])?;
+        host.systemctl(&["disable", "--now", &node.instance.unit()])?;
     }
     Ok((node, is_changed))
 }

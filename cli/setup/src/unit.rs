@@ -7,8 +7,10 @@ use pickbox_host::exit::CliError;
 use pickbox_host::installed::instance::{Instance, STATE_DIR};
 use pickbox_host::settings::options::DaemonOptions;
 use pickbox_host::settings::system_paths::SystemPaths;
+use pickbox_host::systemd::UnitProperties;
 use pickbox_raft::terminal::shell_path;
 
+use crate::host::Host;
 use crate::steps::ServiceUser;
 
 /// The unit file, for hosts where it is not installed.
@@ -45,26 +47,26 @@ pub(super) struct Unit {
     pub(super) writable: Vec<PathBuf>,
 }
 
-/// The properties that [`Unit::parse`] needs.
-pub(super) const PROPERTIES: &str =
-    "--property=LoadState,UnitFileState,ActiveState,SubState,User,ReadWritePaths";
-
 impl Unit {
-    pub(super) fn parse(text: &str) -> Self {
-        let has = |line: &str| text.lines().any(|one| one == line);
-        let has_failed = has("ActiveState=failed") || has("SubState=auto-restart");
-        let writable = text.lines().find_map(|line| line.strip_prefix("ReadWritePaths="));
-        let writable = writable.and_then(shlex::split).unwrap_or_default();
+    pub(super) fn read(host: &Host<'_>, name: &str) -> Result<Self, CliError> {
+        let names = "LoadState,UnitFileState,ActiveState,SubState,User,ReadWritePaths";
+        Ok(Self::of(&host.unit(name, names)?))
+    }
+
+    fn of(found: &UnitProperties) -> Self {
+        let state = found.get("ActiveState");
+        let has_failed = state == "failed" || found.get("SubState") == "auto-restart";
+        let writable = shlex::split(found.get("ReadWritePaths")).unwrap_or_default();
         Self {
             writable: writable
                 .iter()
                 .map(|path| path.trim_start_matches(['-', '+']).into())
                 .collect(),
-            is_there: has("LoadState=loaded"),
-            is_enabled: has("UnitFileState=enabled"),
-            is_active: has("ActiveState=active") || has("ActiveState=activating"),
+            is_there: found.get("LoadState") == "loaded",
+            is_enabled: found.get("UnitFileState") == "enabled",
+            is_active: matches!(state, "active" | "activating"),
             has_failed,
-            is_root: has("User=root"),
+            is_root: found.get("User") == "root",
         }
     }
 }
@@ -273,8 +275,9 @@ mod tests {
     fn what_systemd_says_is_understood() {
         let text = "LoadState=loaded\nUnitFileState=enabled\nActiveState=activating\n\
                     SubState=auto-restart\nUser=pickbox\n";
-        let unit = Unit::parse(text);
+        let parse = |text: &str| Unit::of(&UnitProperties(text.to_owned()));
+        let unit = parse(text);
         assert!(unit.is_there && unit.is_enabled && unit.is_active && unit.has_failed);
-        assert!(!unit.is_root && !Unit::parse("LoadState=not-found\n").is_there);
+        assert!(!unit.is_root && !parse("LoadState=not-found\n").is_there);
     }
 }

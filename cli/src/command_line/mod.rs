@@ -31,7 +31,6 @@ use crate::commands::fsck::FsckArguments;
 use crate::commands::get::GetArguments;
 use crate::commands::held::HeldArguments;
 use crate::commands::hook::arguments::HookArguments;
-use crate::commands::host::HostArguments;
 use crate::commands::lock::LockArguments;
 use crate::commands::log::LogArguments;
 use crate::commands::ls::ListArguments;
@@ -57,7 +56,6 @@ use crate::commands::rule::RuleArguments;
 use crate::commands::run::RunArguments;
 use crate::commands::script::ScriptArguments;
 use crate::commands::scrub::ScrubArguments;
-use crate::commands::service::ServiceArguments;
 use crate::commands::setup::SetupArguments;
 use crate::commands::snapshot::SnapshotArguments;
 use crate::commands::stat::StatArguments;
@@ -71,6 +69,8 @@ use crate::commands::undo::UndoArguments;
 use crate::commands::wait::WaitArguments;
 use crate::commands::watch::WatchArguments;
 use crate::commands::why::WhyArguments;
+use pickbox_site::host::HostArguments;
+use pickbox_site::service::ServiceArguments;
 
 /// Pickbox keeps a folder the same on several hosts.
 #[derive(Debug, FromArgs, ArgsInfo)]

@@ -92,8 +92,14 @@ pub(super) fn scan<'a>(
                 if flag.value.is_some() && value.is_none() {
                     mistake.get_or_insert_with(|| mistakes::missing_value(command, flag));
                 }
-                let sorted = if flag.is_shared { &mut line.shared } else { &mut line.flags };
-                sorted.extend(std::iter::once(word).chain(value));
+                // An advised command chooses its node, and a script may add the same flag to it.
+                let is_repeated = flag.is_shared
+                    && value
+                        .is_some_and(|value| line.shared.windows(2).any(|it| it == [word, value]));
+                if !is_repeated {
+                    let sorted = if flag.is_shared { &mut line.shared } else { &mut line.flags };
+                    sorted.extend(std::iter::once(word).chain(value));
+                }
                 given.push(flag);
             }
             _ if word.starts_with('-') && word != "-" => {

@@ -10,7 +10,8 @@ use pickbox_daemon::accounts;
 use pickbox_host::exit::CliError;
 use pickbox_host::installed;
 use pickbox_host::text::{output, words};
-use pickbox_supervisor::{CgroupEntry, Reaper, UnitRunner, guard, resumer};
+use pickbox_site::{host, service};
+use pickbox_supervisor::{CgroupEntry, Reaper, UnitKiller, UnitRunner, guard, resumer};
 
 use crate::command_line::arguments::{self, Parsed};
 use crate::command_line::mistakes::usage_error;
@@ -18,10 +19,10 @@ use crate::command_line::scan::{SortedLine, find_command};
 use crate::command_line::{Tool, ToolCommand, catalog, commands, daemon};
 use crate::commands::{
     approve, cat, cluster, completions, conflicts, diff, doctor, export, find_content,
-    finish_upgrade, flush, forget, fsck, get, held, hook, host, lock, log, ls, manual, member,
-    mirror, mirrors, mkdir, mv, once, own, pause, put, recover, reject, rename_account, resolve,
-    restore, resume, rm, rule, run, script, scrub, service, setup, snapshot, stat, status, sync,
-    token, top, transfers, txn, undo, wait, watch, why,
+    finish_upgrade, flush, forget, fsck, get, held, hook, lock, log, ls, manual, member, mirror,
+    mirrors, mkdir, mv, once, own, pause, put, recover, reject, rename_account, resolve, restore,
+    resume, rm, rule, run, script, scrub, setup, snapshot, stat, status, sync, token, top,
+    transfers, txn, undo, wait, watch, why,
 };
 
 /// Runs `pickbox` with these arguments (without the program's name).
@@ -41,6 +42,8 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
         reaper.serve()
     } else if let Some(runner) = UnitRunner::asked_for(&words) {
         runner.serve()
+    } else if let Some(killer) = UnitKiller::asked_for(&words) {
+        Ok(killer.serve())
     } else if let Some(entry) = CgroupEntry::asked_for(&words) {
         Err(entry.serve())
     } else {
@@ -115,7 +118,7 @@ fn dispatch(
     let ended = match command {
         ToolCommand::Lock(it) => return lock::run_locked(&it, shared, to_run),
         ToolCommand::Own(it) => return own::run_owned(&it, shared, to_run),
-        ToolCommand::Once(it) => once::run_once(&it, shared, to_run),
+        ToolCommand::Once(it) => return once::run_once(&it, shared, to_run),
         ToolCommand::Node(_) => Err(CliError::Usage("Run `pickbox node start`.".to_owned())),
         ToolCommand::Status(_) => status::status(shared),
         ToolCommand::Top(it) => top::top(&it, shared),

@@ -167,14 +167,14 @@ mod tests {
     use std::fs;
     use std::path::{Path, PathBuf};
 
-    use pickbox_host::programs::output_of;
+    use pickbox_host::Host;
 
     use super::*;
     use crate::command_line;
 
     /// Asks a shell, if it is there, what follows each command; the words must be those of `--help`.
     fn compare(shell: &str, script: &str, ask: impl Fn(&Path, &str) -> String) {
-        if output_of(shell, &["-c", "true"]).is_none() {
+        if Host::real().run(shell, &["-c", "true"]).is_err() {
             println!("skipped: {shell} is not installed");
             return;
         }
@@ -186,7 +186,7 @@ mod tests {
         for command in &commands {
             question.push_str(&ask(&file, &command.path));
         }
-        let answer = output_of(shell, &["-c", &question]).unwrap();
+        let answer = Host::real().run(shell, &["-c", &question]).unwrap();
         let answers: Vec<&str> = answer.split("==\n").collect();
         assert_eq!(answers.len(), commands.len() + 1, "{answer}");
         for (command, answer) in commands.iter().zip(answers) {

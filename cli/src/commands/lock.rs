@@ -21,7 +21,8 @@ use pickbox_supervisor::{HeldLock, LockedEnd, TOKENS, run_while_held, take_in_tu
 
 use self::bystanders::Bystanders;
 use self::handover::Handover;
-use crate::shared::locked_command::{checked_ttl, exit_code};
+use crate::shared::locked_command::exit_code;
+use pickbox_supervisor::flags::checked_ttl;
 
 /// Run a command while holding a cluster-wide lock on a path. The command sees the last holder's changes in the
 /// folder, and its own changes are sent before the lock is released. If one of these two steps fails for the path,

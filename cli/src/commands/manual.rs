@@ -123,7 +123,7 @@ fn settings() -> String {
 mod tests {
     use std::fs;
 
-    use pickbox_host::programs::output_of;
+    use pickbox_host::Host;
 
     use super::*;
     use crate::command_line;
@@ -165,7 +165,7 @@ mod tests {
         for (formatter, flags, redirection) in
             [("mandoc", "-Tlint -Wwarning", "2>&1"), ("man", "--warnings -l", "2>&1 >/dev/null")]
         {
-            if output_of("sh", &["-c", &format!("command -v {formatter}")]).is_none() {
+            if Host::real().run("sh", &["-c", &format!("command -v {formatter}")]).is_err() {
                 println!("skipped: {formatter} is not installed");
                 continue;
             }
@@ -177,7 +177,7 @@ mod tests {
                     "{formatter} {flags} '{}' {redirection} || echo failed",
                     path.display()
                 );
-                assert_eq!(output_of("sh", &["-c", &check]).unwrap(), "", "{check}");
+                assert_eq!(Host::real().run("sh", &["-c", &check]).unwrap(), "", "{check}");
             }
         }
     }

@@ -14,8 +14,8 @@ use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_path;
 use serde::Serialize;
 
-use crate::commands::service::{Departure, before_departure};
 use crate::shared::request_word::one_word;
+use pickbox_site::service::{Departure, before_departure};
 
 /// How long to wait for a member that makes no progress.
 const STANDSTILL: Duration = Duration::from_mins(1);

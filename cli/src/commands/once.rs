@@ -3,10 +3,12 @@
 //! A key cannot be given back. So a host asks for it only when its folder shows the cluster's files. A hold or a
 //! database in use can keep all hosts from that for days, so such a host asks too, after the others.
 
+mod writer;
+
 use std::ffi::OsString;
 use std::hash::{BuildHasher, RandomState};
 use std::os::unix::process::CommandExt;
-use std::process::Command;
+use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
 use argh::{ArgsInfo, FromArgs};
@@ -15,7 +17,7 @@ use pickbox_admin::holds::HoldReport;
 use pickbox_admin::serving::Unservable;
 use pickbox_client::barrier::{Barrier, TIMEOUT_MAX, TIMEOUT_MIN, is_about_files};
 use pickbox_client::{NodeClient, Session, SharedFlags, StatusPoll, failed};
-use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::exit::CliError;
 use pickbox_host::text::duration::seconds;
 use pickbox_host::text::output::{is_watched, say};
 use pickbox_raft::clock;
@@ -23,7 +25,9 @@ use pickbox_raft::terminal::shell_word;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
 use pickbox_store::once::{KEY_BYTES, KEY_TTL_MS};
+use pickbox_supervisor::run_job;
 
+use self::writer::WriterDirectory;
 use crate::shared::holds::{held_files, own_holds};
 
 /// How long the host with the key waits at least for the changes just before its claim. No other host can step in.
@@ -32,6 +36,8 @@ const LAST_CHANGES: Duration = Duration::from_mins(5);
 const DOUBT: Duration = Duration::from_mins(1);
 /// How much longer than `--timeout` a host with unsettled paths leaves the key to the others.
 const HEAD_START: Duration = Duration::from_secs(2);
+/// How much later than this host the writer may start the same line.
+const CLOCK_SKEW: Duration = Duration::from_secs(10);
 /// The variable that lists those paths, and the most bytes of single files in it.
 const UNSETTLED: &str = "PICKBOX_UNSETTLED";
 const UNSETTLED_BYTES_MAX: usize = 32 * 1024;
@@ -44,6 +50,9 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// A host whose folder is missing or not up to date leaves the key to the others, and exits with 1. A host with a
 /// hold or a waiting SQLite database lets the others go first. If it does run the command, `PICKBOX_UNSETTLED` lists
 /// those paths. A command that fails or is killed is not run again.
+#[doc = "\n\n"]
+/// In the directory of a service, or another one with the rule writer, only the writer runs the command. The other
+/// hosts exit with 1 if it does not.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "once")]
 pub(crate) struct OnceArguments {
@@ -63,12 +72,12 @@ pub(crate) struct OnceArguments {
     strict: bool,
 }
 
-/// Replaces this process by `command` if it gets the key.
+/// Runs `command` if it gets the key. The command replaces this process, unless it becomes a part of a service.
 pub(crate) fn run_once(
     arguments: &OnceArguments,
     shared: &SharedFlags,
     command: &[OsString],
-) -> Result<Exit, CliError> {
+) -> Result<ExitCode, CliError> {
     let OnceArguments { key, ttl, timeout, strict } = arguments;
     let shown = shell_word(key);
     let Some((program, words)) = command.split_first() else {
@@ -83,9 +92,16 @@ pub(crate) fn run_once(
         return Err(CliError::Usage("--for must be between 1s and 366d.".to_owned()));
     }
     let session = Session::open(shared, &[])?;
-    let (node, ttl) = (session.client()?, Duration::from_secs(*ttl));
+    let (mut node, ttl) = (session.client()?, Duration::from_secs(*ttl));
     // After a longer wait, the key of a host that ran the job meanwhile might be free again.
     let timeout = Duration::from_secs(*timeout).min(ttl / 2).min(TIMEOUT_MAX);
+    let directory = WriterDirectory::around_here(&session)?;
+    let patience = (timeout + HEAD_START + CLOCK_SKEW).min(ttl * 3 / 4);
+    if let Some(directory) = &directory
+        && !directory.await_key(&mut node, key, clock::now() + patience)?
+    {
+        return Ok(ExitCode::SUCCESS);
+    }
     let (folder, began) = (JobFolder { session: &session, is_strict: *strict }, clock::now());
     folder.await_turn(began + timeout, began + (timeout + HEAD_START).min(ttl * 3 / 4)).inspect_err(|_| {
         say(format_args!(
@@ -97,7 +113,7 @@ pub(crate) fn run_once(
             if is_watched() {
                 say(format_args!("pickbox: {shown} is not run here: {text}."));
             }
-            return Ok(Exit::Ok);
+            return Ok(ExitCode::SUCCESS);
         }
         other => other?,
     };
@@ -119,7 +135,12 @@ pub(crate) fn run_once(
         ));
         job.env(UNSETTLED, unsettled.join("\n"));
     }
-    let source = job.exec();
+    let is_of_service = directory.map_or(Ok(false), |it| it.confirm(key))?;
+    let source = match is_of_service.then(|| run_job(&mut job)) {
+        Some(Ok(code)) => return Ok(code.into()),
+        Some(Err(error)) => error,
+        None => job.exec(),
+    };
     let doing = format!("The key is taken, but {} cannot be run", program.to_string_lossy());
     Err(CliError::Local { doing, source })
 }

@@ -24,8 +24,9 @@ use pickbox_store::writers::WriterStatus;
 use pickbox_supervisor::machine::{Assignment, Outcome};
 use pickbox_supervisor::{CutOptions, Service, StopOptions, supervise};
 
-use crate::shared::locked_command::{checked_ttl, exit_code};
-use crate::shared::max_pause;
+use crate::shared::locked_command::exit_code;
+use pickbox_supervisor::flags::checked_ttl;
+use pickbox_supervisor::flags::max_pause;
 
 /// The range of `--stop-timeout`, in seconds.
 const STOP_TIMEOUT_S: RangeInclusive<u64> = 1..=86_400;
@@ -74,7 +75,7 @@ pub(crate) struct OwnArguments {
 
     /// how long the service may be paused for a cut, a consistent copy of its changed files (default 1s, and up to 10s
     /// if cuts keep failing). A pause also ends before --ttl is over
-    #[argh(option, arg_name = "duration", from_str_fn(max_pause::parse))]
+    #[argh(option, arg_name = "duration", from_str_fn(max_pause))]
     max_pause: Option<Duration>,
 
     /// declare that no program reads the directory on this host while it stands by, so that large files can be updated

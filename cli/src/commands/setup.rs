@@ -4,5 +4,5 @@ use pickbox_host::exit::{CliError, Exit};
 pub(crate) use pickbox_setup::SetupArguments;
 
 pub(crate) fn run(arguments: &SetupArguments) -> Result<Exit, CliError> {
-    pickbox_setup::run(arguments, super::service::before_undo)
+    pickbox_setup::run(arguments, pickbox_site::service::before_undo)
 }

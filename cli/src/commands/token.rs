@@ -18,8 +18,8 @@ use pickbox_raft::token::Token;
 use serde::Serialize;
 use zeroize::Zeroizing;
 
-use crate::shared::folder_tokens;
 use crate::shared::request_word::one_word;
+use pickbox_site::folder_tokens;
 
 /// Create, list or revoke the tokens with which new hosts join. A token admits a host to the cluster, or makes it a
 /// mirror.

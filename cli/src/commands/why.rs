@@ -10,7 +10,7 @@ use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{show_json, show_text};
 use pickbox_store::why::{Disk, FileOnDisk, Reason, WhyReport};
 
-use crate::shared::open_files;
+use pickbox_store::folder::processes;
 
 /// Explain whether a path is up to date, and if not, why. The command shows the version that the cluster has agreed
 /// on, what each host has, and what the path is waiting for.
@@ -53,7 +53,7 @@ fn name_writers(report: &mut WhyReport) {
     };
     for reason in &mut report.here.reasons {
         if let Reason::Open { by, hidden } = reason {
-            (*by, *hidden) = open_files::writers(dev, ino);
+            (*by, *hidden) = processes::writers(dev, ino);
         }
     }
 }

@@ -19,7 +19,7 @@ use serde::Serialize;
 
 use self::for_hooks::HookGoal;
 use self::for_mirrors::MirrorGoal;
-use crate::shared::progress::with_progress;
+use pickbox_client::progress::with_progress;
 
 /// The default timeout in seconds.
 pub(crate) const TIMEOUT_SECONDS: u64 = 30;

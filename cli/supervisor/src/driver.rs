@@ -5,6 +5,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, Sender, never};
+use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::files::client::Client;
 use pickbox_admin::node_report::{NodeReport, Reached};
@@ -13,7 +14,7 @@ use pickbox_admin::status::MemberRole;
 use pickbox_client::NodeClient;
 use pickbox_client::ask::{ask_ok, fetch_status};
 use pickbox_client::barrier::Barrier;
-use pickbox_client::services::{change_service, fetch_service};
+use pickbox_client::services::{change_service, fetch_listed};
 use pickbox_host::exit::CliError;
 use pickbox_host::notify::Notifier;
 use pickbox_host::text::output::say;
@@ -23,17 +24,21 @@ use pickbox_store::name::Name;
 use pickbox_store::pattern::Pattern;
 use pickbox_store::requests::{Freshness, Scope};
 use pickbox_store::rules::RuleChange;
-use pickbox_store::services::{ServiceAction, ServiceRecord, TurnReport};
+use pickbox_store::services::{
+    Notice, ServiceAction, ServiceDetails, ServiceOrder, ServiceRecord, TurnReport,
+};
 use pickbox_store::writers::standbys_path;
 
 use crate::background::{Directory, RecordFeed};
+use crate::fitness::Fitness;
 use crate::foreground::{ForegroundJob, LockedEnd};
 use crate::held_lock::{HeldLock, LockName, TOKENS};
+use crate::inspector::Inspector;
 use crate::machine::{
     Action, Assignment, Effect, Event, LockReading, MemberReading, Next, Outcome, Readings,
     SendFailure, Supervisor, Time,
 };
-use crate::pausing::{CommandCgroup, CutOptions, Pauser};
+use crate::pausing::{CommandCgroup, CutOptions, DataPlace, Pauser};
 use crate::readers::ReaderDeclaration;
 use crate::service::Service;
 use crate::signals::SignalInbox;
@@ -65,6 +70,8 @@ pub fn supervise(
         cgroup: None,
         cuts,
         pauser: None,
+        fitness: Fitness::default(),
+        inspector: None,
         readers: ReaderDeclaration::new(cuts.has_no_readers),
         lock: None,
         ticket: None,
@@ -72,6 +79,7 @@ pub fn supervise(
         reporter: directory.clone().start_reporter()?,
         directory,
         record: None,
+        details: ServiceDetails::default(),
         feed: None,
         sending: never(),
         sent: None,
@@ -107,6 +115,8 @@ struct Driver<'a> {
     cgroup: Option<CommandCgroup>,
     cuts: &'a CutOptions,
     pauser: Option<Pauser>,
+    fitness: Fitness,
+    inspector: Option<Inspector>,
     readers: ReaderDeclaration,
     lock: Option<HeldLock>,
     ticket: Option<HeldLock>,
@@ -114,6 +124,8 @@ struct Driver<'a> {
     directory: Directory,
     reporter: Sender<ServiceAction>,
     record: Option<ServiceRecord>,
+    /// They are read only while this host stands by.
+    details: ServiceDetails,
     feed: Option<RecordFeed>,
     sending: Receiver<Result<(), SendFailure>>,
     sent: Option<Result<(), SendFailure>>,
@@ -146,6 +158,14 @@ impl Driver<'_> {
             progress: self.service.progress(),
             sent: self.sent.clone(),
         }
+    }
+
+    fn read_record(&mut self) -> Result<(), CliError> {
+        let mut all = fetch_listed(self.target, Freshness::Local)?.into_iter();
+        let own = all.find(|it| it.record.directory == self.assignment.path);
+        self.details = own.as_ref().map(|it| it.details.clone()).unwrap_or_default();
+        self.note_record(own.map(|it| it.record));
+        Ok(())
     }
 
     fn note_record(&mut self, record: Option<ServiceRecord>) {
@@ -194,7 +214,7 @@ impl Driver<'_> {
             Action::Connect => _ = self.client()?,
             Action::KeepStopped => self.service.keep_stopped()?,
             Action::Inspect => return Ok(Event::Inspected(self.service.inspect())),
-            Action::ReadRecord => self.note_record(fetch_service(target, path, Freshness::Local)?),
+            Action::ReadRecord => self.read_record()?,
             Action::Survey => {
                 return Ok(Event::Members(
                     fetch_status(target)?.nodes.iter().map(member).collect(),
@@ -208,6 +228,7 @@ impl Driver<'_> {
                 if let Some(problem) = problems.find(|problem| problem.bars_takeover_by(node)) {
                     return Err(CliError::Cluster(problem.text));
                 }
+                self.check_fitness()?;
             }
             Action::Refresh(until) => {
                 Barrier::Wait(None).pass_within(target, path, origin + until, Duration::ZERO)?;
@@ -229,6 +250,8 @@ impl Driver<'_> {
             }
             Action::StartGuard => {
                 self.start_pauser()?;
+                let inspect = |unit| Inspector::start(&self.directory, unit, self.place());
+                self.inspector = self.service.unit().map(inspect).transpose()?;
                 self.signals.unblock().map_err(|error| self.service.cannot_run(error))?;
                 let job = ForegroundJob::new(*ttl, self.service.leftovers());
                 self.job = Some(job.map_err(|error| self.service.cannot_run(error))?);
@@ -242,15 +265,41 @@ impl Driver<'_> {
                 return self.event_of(end);
             }
             Action::EndService => {
+                self.inspector = None;
                 if let Some(job) = self.job.take() {
                     job.finish(&self.signals).map_err(|error| self.service.cannot_run(error))?;
-                    self.service.confirm_end()?;
+                    self.service.confirm_end(self.place().as_ref())?;
                     self.pauser.iter().for_each(Pauser::note_end);
                     self.cgroup = None;
                 }
             }
         }
         Ok(Event::Done)
+    }
+
+    fn place(&self) -> Option<DataPlace> {
+        DataPlace::find(self.cuts.folder.as_deref()?, &self.assignment.path)
+    }
+
+    /// Fails if this host lacks a part of the service, and tells the cluster.
+    fn check_fitness(&mut self) -> Result<(), CliError> {
+        let (Some(record), Some(place)) = (&self.record, self.place()) else { return Ok(()) };
+        let lack =
+            self.fitness.lack((record, &self.details.parts), self.service.unit(), place.path());
+        let notice = lack.as_deref().map(|it| Notice::new(it, true));
+        let node = &self.assignment.node;
+        // The log would drop the notice of any other host.
+        let stands_by = record.hosts.contains_key(node)
+            && record.order != ServiceOrder::Removed
+            && record.running().is_none_or(|it| it.node != *node);
+        if stands_by && self.details.notices.get(node) != notice.as_ref() {
+            let _ = self.reporter.try_send(ServiceAction::Notice(notice));
+        }
+        if self.service.unit().is_some() && self.fitness.awaits_upgrade(record) {
+            let text = "this host is installing packages".to_owned();
+            return Err(CliError::Refused { code: Code::Busy, text });
+        }
+        lack.map_or(Ok(()), |text| Err(CliError::Cluster(text)))
     }
 
     /// A service that starts again after a failed move has one already.
@@ -275,7 +324,8 @@ impl Driver<'_> {
         if self.pauser.is_some() {
             self.cgroup = self.service.make_cgroup();
         }
-        let mut command = self.service.prepare_start(self.cgroup.as_ref())?;
+        let place = (self.cuts.folder.as_deref(), &self.assignment.path);
+        let mut command = self.service.prepare_start(self.cgroup.as_ref(), place)?;
         command.envs(self.lock.as_ref().map(|lock| (TOKENS, lock.token().to_string())));
         let Some(pauser) = &self.pauser else { return job.start(&mut command, deadline) };
         pauser.set_deadline(job.termination_before(deadline));

@@ -7,9 +7,14 @@
 mod background;
 mod command_group;
 mod driver;
+pub mod engines;
+mod fitness;
+pub mod flags;
 mod foreground;
 pub mod guard;
 mod held_lock;
+mod inspector;
+mod job;
 mod lock_queue;
 pub mod machine;
 mod marker;
@@ -29,9 +34,12 @@ pub use driver::supervise;
 pub use foreground::{LockedEnd, run_while_held};
 pub use held_lock::TOKENS;
 pub use held_lock::{HeldLock, LockName};
+pub use job::run_job;
 pub use lock_queue::take_in_turn;
 pub use pausing::{CgroupEntry, CutOptions, resumer};
 pub use reaper::Reaper;
 pub use service::{Service, StopOptions};
 pub use signals::start_without_signals;
-pub use unit::{UnitRunner, keep_sockets_in_use, sockets_in_use};
+pub use unit::{
+    Member, Members, Role, UnitKiller, UnitRunner, cover_boot, full_name, stop_within, uncover,
+};

@@ -31,6 +31,7 @@ use crate::signals::start_without_signals;
 pub(crate) use self::census::Extent;
 pub use self::command_cgroup::CgroupEntry;
 pub(crate) use self::command_cgroup::CommandCgroup;
+pub(crate) use self::data_place::DataPlace;
 pub(crate) use self::freezer::Membership;
 
 /// How long the start of a service waits for the daemon to turn cuts on.
@@ -68,6 +69,11 @@ impl Run {
 struct SharedRun(Arc<Mutex<Run>>);
 
 impl SharedRun {
+    fn current(&self) -> Run {
+        let run = self.lock().clone();
+        Run { extent: run.extent.map(Extent::current), ..run }
+    }
+
     fn lock(&self) -> MutexGuard<'_, Run> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

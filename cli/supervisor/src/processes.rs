@@ -7,8 +7,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use pickbox_raft::clock;
+use pickbox_store::folder::processes;
 use rustix::process::{Pid, RawPid, Signal, kill_process, kill_process_group, test_kill_process};
 use rustix::time::{ClockId, clock_gettime};
+use serde::{Deserialize, Serialize};
 
 /// The pause between two looks at processes that are ending.
 pub(super) const PAUSE: Duration = Duration::from_millis(10);
@@ -28,6 +30,30 @@ pub(super) struct ProcessStat {
     pub(super) started: u64,
     /// The letter for the state of its first thread.
     state: char,
+    pub(super) title: Title,
+}
+
+/// What the name of a process says, which its owner can choose.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Title {
+    /// A command of Pickbox. It may become the next one at any age.
+    Tool,
+    /// The parent of a [job](crate::job).
+    Job,
+    Other,
+}
+
+/// A process, which is told from a later one with its number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ProcessId {
+    pid: RawPid,
+    started: u64,
+}
+
+impl ProcessId {
+    pub(super) fn is_alive(self) -> bool {
+        ProcessStat::of(self.pid).is_some_and(|it| it.id() == self && it.living_thread().is_some())
+    }
 }
 
 /// Whether the threads of a process can run, from the least active state to the most active.
@@ -45,8 +71,7 @@ impl ProcessStat {
 
     /// All processes that have not ended.
     pub(super) fn all() -> Vec<Self> {
-        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        let pids = processes::all().map(|it| it.pid.cast_signed());
         pids.filter_map(Self::of).filter(|process| !process.is_zombie()).collect()
     }
 
@@ -60,6 +85,10 @@ impl ProcessStat {
             found.extend(children);
         }
         found
+    }
+
+    pub(super) fn id(&self) -> ProcessId {
+        ProcessId { pid: self.pid, started: self.started }
     }
 
     /// Whether it still runs.
@@ -138,9 +167,15 @@ impl ProcessStat {
 
     fn parse(pid: RawPid, line: &str) -> Option<Self> {
         // The name before these fields may contain spaces and parentheses.
-        let mut fields = line.rsplit_once(')')?.1.split_ascii_whitespace();
+        let (head, fields) = line.rsplit_once(')')?;
+        let mut fields = fields.split_ascii_whitespace();
         Some(Self {
             pid,
+            title: match head.split_once('(')?.1 {
+                "pickbox" => Title::Tool,
+                name if name.as_bytes() == crate::job::TITLE.to_bytes() => Title::Job,
+                _ => Title::Other,
+            },
             state: fields.next()?.parse().ok()?,
             parent: fields.next()?.parse().ok()?,
             group: fields.next()?.parse().ok()?,
@@ -251,8 +286,15 @@ mod tests {
     #[test]
     fn the_name_of_a_process_cannot_forge_its_fields() {
         let line = "7 (a) Z 1 1 1) S 4 5 6 0 -1 4194304 1 2 3 4 5 6 7 8 20 0 1 0 9876 100 200";
-        let expected =
-            ProcessStat { pid: 7, parent: 4, group: 5, session: 6, started: 9876, state: 'S' };
+        let expected = ProcessStat {
+            pid: 7,
+            parent: 4,
+            group: 5,
+            session: 6,
+            started: 9876,
+            state: 'S',
+            title: Title::Other,
+        };
         assert_eq!(ProcessStat::parse(7, line), Some(expected));
         assert_eq!(ProcessStat::parse(7, "7 (a) S 4 5"), None);
     }
@@ -266,6 +308,7 @@ mod tests {
             session: 1,
             started: 0,
             state: 'S',
+            title: Title::Other,
         };
         let all = [(9, 1, 9), (10, 9, 10), (11, 9, 10), (14, 13, 14), (13, 11, 13), (20, 9, 20)];
         let all = all.map(process);

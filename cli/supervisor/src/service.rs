@@ -8,18 +8,22 @@ use std::time::Duration;
 use std::{env, io};
 
 use pickbox_host::exit::CliError;
+use pickbox_store::name::RelPath;
 use pickbox_store::services::{HostTrouble, is_service_name};
 use rustix::process::Pid;
 
 use crate::command_group::CommandGroup;
 use crate::foreground::Leftovers;
 use crate::machine::Progress;
-use crate::pausing::{CommandCgroup, Extent};
+use crate::pausing::{CommandCgroup, DataPlace, Extent};
+use crate::processes::ProcessStat;
 use crate::reaper::{self, Reaper};
 use crate::unit::{GateSpan, Unit};
 
 /// How long a command may take to stop. It is also the default of systemd.
 pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(90);
+/// The time between SIGTERM and SIGKILL for the jobs of a command. Its lock may be about to run out.
+const JOB_GRACE: Duration = Duration::from_millis(500);
 /// Where a program is looked for without `PATH` (exec(3)).
 const DEFAULT_PATH: &str = "/bin:/usr/bin";
 
@@ -96,6 +100,11 @@ impl Service {
         }
     }
 
+    /// Its units, unless it is a command.
+    pub(crate) fn unit(&self) -> Option<&Unit> {
+        if let Kind::Unit(unit) = &self.kind { Some(unit) } else { None }
+    }
+
     /// What this host lacks to run it.
     pub(crate) fn inspect(&mut self) -> Option<HostTrouble> {
         match &mut self.kind {
@@ -152,12 +161,16 @@ impl Service {
             reaper,
             command,
             has_containers,
-            thaw_script: None,
+            ..Extent::default()
         }
     }
 
     /// The command for one start. Call it when the guard runs.
-    pub(crate) fn prepare_start(&mut self, cgroup: Option<&CommandCgroup>) -> io::Result<Command> {
+    pub(crate) fn prepare_start(
+        &mut self,
+        cgroup: Option<&CommandCgroup>,
+        (folder, directory): (Option<&Path>, &RelPath),
+    ) -> io::Result<Command> {
         let (name, command) = match &mut self.kind {
             Kind::Command { program, arguments, kill: None } => {
                 let reaper = Reaper { grace: self.stop_timeout, program, arguments };
@@ -169,7 +182,7 @@ impl Service {
                 command.args(arguments);
                 (program.as_os_str(), command)
             }
-            Kind::Unit(unit) => return unit.prepare_start(),
+            Kind::Unit(unit) => return unit.prepare_start(folder, directory),
         };
         Ok(match cgroup {
             Some(cgroup) => cgroup.around(name, &command),
@@ -177,10 +190,14 @@ impl Service {
         })
     }
 
-    /// Call it when the leftovers were ended.
-    pub(crate) fn confirm_end(&self) -> Result<(), CliError> {
+    /// Call it when the leftovers were ended. It ends the jobs in the directory at `place` too.
+    pub(crate) fn confirm_end(&self, place: Option<&DataPlace>) -> Result<(), CliError> {
         match &self.kind {
-            Kind::Command { .. } => Ok(()),
+            Kind::Command { .. } => {
+                let spared = ProcessStat::refuses_signals;
+                Extent::default().end_processes(place, |waited| waited < JOB_GRACE, spared);
+                Ok(())
+            }
             Kind::Unit(unit) => unit.confirm_end(),
         }
     }

@@ -10,8 +10,8 @@ use std::fs;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use pickbox_host::Host;
 use pickbox_host::notify::Notifier;
-use pickbox_host::systemd::systemctl;
 use pickbox_raft::clock;
 
 use crate::processes::ProcessStat;
@@ -77,7 +77,7 @@ pub(crate) fn units_around(process: impl Display) -> Vec<String> {
 }
 
 fn list_jobs() -> Option<String> {
-    systemctl(&["list-jobs", "--no-legend", "--full"]).ok()
+    Host::real().systemctl(&["list-jobs", "--no-legend", "--full"]).ok()
 }
 
 /// The most advanced stop of these units. A restart becomes a start when its unit has stopped.

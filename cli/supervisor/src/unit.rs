@@ -1,38 +1,48 @@
-//! A systemd unit as the service of `pickbox own`.
+//! The systemd units of `pickbox own`, with the containers that belong to them.
 
 mod cgroups;
+mod containers;
 mod course;
 mod definition;
 mod gate;
+mod members;
+mod roster;
 mod runner;
 mod sockets;
 mod state;
+mod watch;
 
 use std::collections::BTreeSet;
-use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
+use std::{fs, io};
 
+use pickbox_host::Host;
 use pickbox_host::exit::CliError;
+use pickbox_host::installed::service_layout::ServiceLayout;
 use pickbox_host::text::output::say;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::{shell_path, shell_word};
+use pickbox_store::name::RelPath;
 use pickbox_store::services::HostTrouble;
 
-use self::definition::Definition;
 use self::gate::Gate;
 use self::runner::ProgressFeed;
-use self::sockets::Sockets;
-use self::state::{UnitState, stop_within};
+use self::state::UnitState;
+use crate::engines::Container;
 use crate::machine::Progress;
 use crate::pausing::Extent;
 use crate::processes::KILLED_MAX;
 use crate::stop_order::units_around;
 
 pub(crate) use self::gate::GateSpan;
+pub use self::gate::{cover_boot, uncover};
+pub use self::members::{Member, Members, Role};
+pub(crate) use self::roster::Roster;
+pub use self::roster::UnitKiller;
 pub use self::runner::UnitRunner;
-pub use self::sockets::{keep_sockets_in_use, sockets_in_use};
+pub use self::state::stop_within;
 
 /// The kinds of units that can be started. `systemctl` takes any other name for a service.
 const KINDS: [&str; 9] =
@@ -42,49 +52,66 @@ const WATCHED: [&str; 2] = ["/run/systemd", "/etc/systemd/system"];
 /// A standby reads the unit this often, even if [`WATCHED`] shows no change.
 const READ_EVERY: Duration = Duration::from_secs(30);
 
-/// A unit and its sockets.
+/// How long `ExecStop=` may go on after a kill. Docker gives a container 10 s.
+const STOP_COMMAND_MAX: Duration = Duration::from_secs(15);
+
+/// The units of one service.
 #[derive(Debug)]
 pub(crate) struct Unit {
+    /// The one after which the service is named.
     name: String,
     /// The shell command of `--kill`.
     kill: Option<String>,
-    definition: Definition,
-    sockets: Sockets,
-    /// The cgroups that its processes get.
-    cgroups: Vec<PathBuf>,
+    /// The path of `pickbox`. That of this process gets a suffix when the package is upgraded.
+    program: PathBuf,
+    layout: ServiceLayout,
+    members: Members,
+    /// The sockets and paths that were found in use. They stay so, although a standby has stopped them.
+    triggers: BTreeSet<String>,
     /// `None` if this process may not configure systemd.
     gate: Option<Gate>,
     span: GateSpan,
     feed: Option<ProgressFeed>,
     read_at: Instant,
-    /// The times of [`WATCHED`] when the sockets were found.
+    /// The times of [`WATCHED`] when the members were found.
     stamps: Option<[Option<SystemTime>; 2]>,
 }
 
 impl Unit {
     /// Reads a unit, which need not exist yet. It changes nothing.
     pub(crate) fn read(name: &str, kill: Option<String>) -> Result<Self, CliError> {
-        let name = full_name(name)?;
-        Ok(Self {
-            definition: Definition::read(&name)?,
-            name,
+        let mut unit = Self {
+            name: full_name(name)?,
             kill,
-            sockets: Sockets::default(),
-            cgroups: Vec::new(),
+            program: std::env::current_exe().unwrap_or_default().with_file_name("pickbox"),
+            layout: ServiceLayout::default(),
+            members: Members::default(),
+            triggers: BTreeSet::new(),
             gate: None,
             span: GateSpan::Lasting,
             feed: None,
             read_at: clock::now(),
             stamps: None,
-        })
+        };
+        unit.layout = unit.read_layout();
+        unit.find_members()?;
+        Ok(unit)
     }
 
     pub(crate) fn name(&self) -> &str {
         &self.name
     }
 
+    pub(crate) fn layout(&self) -> &ServiceLayout {
+        &self.layout
+    }
+
+    pub(crate) fn members(&self) -> &Members {
+        &self.members
+    }
+
     pub(crate) fn stop_timeout(&self) -> Duration {
-        self.definition.stop_timeout()
+        self.members.stop_timeout()
     }
 
     /// The next inspection puts another span into effect.
@@ -99,58 +126,120 @@ impl Unit {
         units_around("self").contains(&gate::supervisor_of(&self.name))
     }
 
-    /// Makes systemd refuse the unit and its sockets, and stops them if they run.
+    /// Makes systemd refuse the units, and stops them if they run.
     pub(crate) fn keep_stopped(&mut self) -> Result<(), CliError> {
         self.gate = Gate::take(&self.name, self.has_packaged_supervisor())?;
-        self.refresh()
+        self.refresh()?;
+        self.close_roster();
+        start_in_background(&self.members.units(|it| it.role == Role::Timer && it.is_used));
+        Ok(())
     }
 
     pub(crate) fn inspect(&mut self) -> Option<HostTrouble> {
+        let layout = self.read_layout();
+        if layout != self.layout {
+            (self.layout, self.stamps) = (layout, None);
+        }
         let is_due = self.stamps != Some(stamps()) || clock::now() >= self.read_at + READ_EVERY;
         if (is_due || self.gate.is_none())
             && let Err(error) = self.refresh()
         {
             say(format_args!("pickbox: {error}"));
         }
-        self.definition.lack()
+        self.lack().map(|(_, trouble)| trouble)
     }
 
-    fn refresh(&mut self) -> Result<(), CliError> {
-        let stamps = Some(stamps());
-        self.read_at = clock::now();
-        self.definition = Definition::read(&self.name)?;
-        self.cgroups = cgroups::of_unit(&self.definition)?;
-        if stamps != self.stamps {
-            self.sockets.find(&self.name, &self.definition)?;
-            if let Some(gate) = &mut self.gate {
-                gate.install(&self.sockets, self.span)?;
-            }
-            self.stamps = stamps;
+    /// A unit that this host cannot run, and why.
+    pub(crate) fn lack(&self) -> Option<(&str, HostTrouble)> {
+        self.members.lack()
+    }
+
+    fn read_layout(&self) -> ServiceLayout {
+        let name = self.name.strip_suffix(".service").filter(|_| self.has_packaged_supervisor());
+        name.map(|it| ServiceLayout::read(&Host::real(), it)).unwrap_or_default()
+    }
+
+    fn find_members(&mut self) -> Result<(), CliError> {
+        self.members = Members::find(&Host::real(), &self.name, &self.layout.units(&self.name))?;
+        for trigger in self.members.all.iter_mut().filter(|it| it.role == Role::Trigger) {
+            trigger.is_used |= self.triggers.contains(&trigger.unit);
         }
-        for unit in self.with(&self.sockets.all) {
-            if !UnitState::read(unit)?.is_down() {
-                say(format_args!(
-                    "pickbox: stopping {unit}, which may only run while this host is the writer."
-                ));
-                stop_within(&[unit], self.stop_timeout())?;
-            }
-        }
+        let used = self.members.units(|it| it.role == Role::Trigger && it.is_used);
+        self.triggers = used.into_iter().map(str::to_owned).collect();
         Ok(())
     }
 
-    /// Lets the unit start, and returns the command that runs it. The guard must be there to undo that.
-    pub(crate) fn prepare_start(&mut self) -> io::Result<Command> {
-        let sockets = self.sockets.used.iter().map(String::as_str).collect();
-        let (command, feed) = UnitRunner { unit: &self.name, sockets }.command()?;
+    fn refresh(&mut self) -> Result<(), CliError> {
+        let (host, stamps) = (Host::real(), Some(stamps()));
+        // A supervisor without a gate comes here every few seconds.
+        if stamps != self.stamps || clock::now() >= self.read_at + READ_EVERY {
+            self.read_at = clock::now();
+            self.find_members()?;
+            if let Some(gate) = &mut self.gate {
+                gate.install(&self.members, self.span)?;
+            }
+            self.stamps = stamps;
+        }
+        let units = self.members.stop_order();
+        let states = UnitState::read_all(&host, &units)?;
+        if let Some((unit, _)) = units.iter().zip(states).find(|(_, it)| !it.is_down()) {
+            say(format_args!(
+                "pickbox: stopping {unit}, which may only run while this host is the writer."
+            ));
+            let dependents: Vec<_> = self.members.dependents.iter().map(String::as_str).collect();
+            let before = dependents.iter().zip(UnitState::read_all(&host, &dependents)?);
+            let active: Vec<_> =
+                before.filter(|(_, it)| it.is_active()).map(|(it, _)| *it).collect();
+            stop_within(&host, &units, self.stop_timeout())?;
+            start_in_background(&active);
+        }
+        let containers = self.layout.parts.containers.iter();
+        containers.filter_map(|it| Container::named(&host, it)).try_for_each(|it| it.stop(&host))
+    }
+
+    /// Lets the units start, and returns the command that runs them. The guard must be there to undo that.
+    pub(crate) fn prepare_start(
+        &mut self,
+        folder: Option<&Path>,
+        directory: &RelPath,
+    ) -> io::Result<Command> {
+        let directory = String::from_utf8_lossy(directory.as_bytes()).into_owned();
+        let mounts = folder.map(|it| self.layout.mounts(&it.join(&directory))).unwrap_or_default();
+        if let Some(mount) = mounts.iter().find(|it| !it.is_in_place()) {
+            let (place, point) = (mount.place.display(), mount.point.display());
+            return Err(io::Error::other(format!("{place} is not mounted at {point}")));
+        }
+        let runner = UnitRunner {
+            own: self.name.clone(),
+            named: self.layout.units(&self.name),
+            triggers: self.triggers.iter().cloned().collect(),
+            containers: self.layout.parts.containers.iter().cloned().collect(),
+            roster: Roster {
+                place: folder
+                    .filter(|it| it.to_str().is_some())
+                    .map(|it| (it.to_owned(), directory)),
+                cgroups: self.members.cgroups(Member::is_stopped),
+                guests: self.members.cgroups(|it| it.role == Role::Guest),
+                ..Roster::default()
+            },
+            roster_path: self.roster_path(),
+        };
+        let (command, feed) = runner.command()?;
         self.feed = Some(feed);
+        runner.roster_path.iter().try_for_each(|path| runner.roster.write(path))?;
         self.gate.iter().try_for_each(|gate| gate.open(&self.kill_script()))?;
         Ok(command)
+    }
+
+    fn roster_path(&self) -> Option<PathBuf> {
+        self.gate.is_some().then(|| gate::roster_of(&self.name))
     }
 
     /// Where its processes are while it runs.
     pub(crate) fn extent(&self) -> Extent {
         Extent {
-            cgroups: self.cgroups.clone(),
+            cgroups: self.members.cgroups(Member::is_gated),
+            roster: self.roster_path(),
             has_containers: self.kill.is_some(),
             thaw_script: self.gate.is_some().then(|| gate::thaw_script(&self.name)),
             ..Extent::default()
@@ -161,38 +250,62 @@ impl Unit {
         self.feed.as_mut().map(ProgressFeed::latest).unwrap_or_default()
     }
 
-    /// The shell command that ends it at once. The stop comes before the signal, or the unit would restart.
+    /// The shell command that ends it at once. The first kill does not wait for systemd, and the second one gets what
+    /// systemd has restarted before the stop.
     pub(crate) fn kill_script(&self) -> String {
-        let all: Vec<_> = self.with(&self.sockets.all).into_iter().map(shell_word).collect();
+        let units: Vec<_> = self.members.stop_order().into_iter().map(shell_word).collect();
+        let killer = self.roster_path().map_or("false".to_owned(), |path| {
+            format!("{} {} {}", shell_path(&self.program), roster::KILLER, shell_path(path))
+        });
         format!(
-            "{}\nsh {} 2>/dev/null\nsystemctl stop --no-block -- {}\nsystemctl kill --signal KILL -- {}\n{}\n",
+            "{}\nsh {} 2>/dev/null\n{killer}\nsystemctl stop --no-block -- {units}\n\
+             {killer} || systemctl kill --signal KILL -- {units}\n{}\n",
             gate::close_script(&self.name),
             shell_path(gate::thaw_script(&self.name)),
-            all.join(" "),
-            shell_word(&self.name),
-            self.kill.as_deref().unwrap_or_default()
+            self.kill.as_deref().unwrap_or_default(),
+            units = units.join(" ")
         )
     }
 
     /// Waits for the effect of the kill script.
     pub(crate) fn confirm_end(&self) -> Result<(), CliError> {
-        stop_within(&[&self.name], KILLED_MAX)?;
+        let (host, units) = (Host::real(), self.members.stop_order());
+        if stop_within(&host, &units, STOP_COMMAND_MAX).is_err() {
+            let _ = host.systemctl(&[&["kill", "--signal", "KILL", "--"], &*units].concat());
+            stop_within(&host, &units, KILLED_MAX)?;
+        }
         self.gate.iter().for_each(Gate::forget_kill_script);
+        self.close_roster();
         Ok(())
     }
 
-    /// These sockets, and then the unit.
-    fn with<'a>(&'a self, sockets: &'a BTreeSet<String>) -> Vec<&'a str> {
-        sockets.iter().chain([&self.name]).map(String::as_str).collect()
+    /// Ends what a turn has left, and starts the units again that systemd has stopped with the service.
+    fn close_roster(&self) {
+        let Some(path) = self.roster_path() else { return };
+        let Some(roster) = Roster::read(&path) else { return };
+        roster.kill();
+        start_in_background(&roster.companions.iter().map(String::as_str).collect::<Vec<_>>());
+        let _ = fs::remove_file(path);
     }
 }
 
-fn stamps() -> [Option<SystemTime>; 2] {
-    WATCHED.map(|path| std::fs::metadata(path).and_then(|it| it.modified()).ok())
+fn start_in_background(units: &[&str]) {
+    if !units.is_empty() {
+        // It fails during a shutdown.
+        let _ = Host::real().systemctl(&[&["start", "--no-block", "--"], units].concat());
+    }
+}
+
+/// It changes when units may have changed.
+pub(crate) fn stamps() -> [Option<SystemTime>; 2] {
+    WATCHED.map(|path| fs::metadata(path).and_then(|it| it.modified()).ok())
 }
 
 /// The name with its kind, if it has only the characters that systemd.unit(5) allows.
-fn full_name(name: &str) -> Result<String, CliError> {
+///
+/// # Errors
+/// If it has others.
+pub fn full_name(name: &str) -> Result<String, CliError> {
     let is_allowed = |it: char| it.is_ascii_alphanumeric() || ":-_.\\@".contains(it);
     if name.is_empty() || !name.chars().all(is_allowed) {
         return Err(CliError::Usage(format!(

@@ -59,7 +59,7 @@ impl Namespace<'_, '_> {
     }
 
     fn try_service_change(&mut self, change: &ServiceChange) -> Result<Outcome, ServiceRefusal> {
-        if self.context.level < Level::SERVICES {
+        if self.context.level < change.action.level() {
             return Err(ServiceRefusal::NeedsUpgrade);
         }
         if matches!(&change.action, ServiceAction::Move(to) if !self.is_member(to)) {

@@ -30,6 +30,8 @@ const SINCE_FORMAT: u16 = 9;
 const RULES_FORMAT: u16 = 10;
 /// The first format whose state row has the services.
 const SERVICES_FORMAT: u16 = 12;
+/// The first format whose state row has their parts and notices.
+const PARTS_FORMAT: u16 = 13;
 
 /// The number of records by kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -202,6 +204,9 @@ impl State {
                 row.extend(encode(&(&self.services, self.cut_digest))?);
                 row.extend(encode(&(self.snapshots.cuts(), &self.hooks))?);
             }
+            if self.format >= PARTS_FORMAT {
+                row.extend(encode(self.services.details())?);
+            }
             if self.mirrors_hash.is_some() {
                 row.extend(encode(self.mirrors.as_ref())?);
             }
@@ -231,6 +236,12 @@ impl State {
                     postcard::take_from_bytes(rest).map_err(|_| IndexError::Corrupt(WHAT))?;
                 ((cuts, state.hooks), rest) =
                     postcard::take_from_bytes(rest).map_err(|_| IndexError::Corrupt(WHAT))?;
+            }
+            if format >= PARTS_FORMAT {
+                let details;
+                (details, rest) =
+                    postcard::take_from_bytes(rest).map_err(|_| IndexError::Corrupt(WHAT))?;
+                state.services.set_details(details);
             }
             if !rest.is_empty() {
                 state.set_mirrors(decode(rest, WHAT)?)?;

@@ -41,7 +41,7 @@ impl KeyHash {
 pub struct KeyClaim {
     /// The key.
     pub key: KeyHash,
-    /// For how long; within [`KEY_TTL_MS`].
+    /// For how long; within [`KEY_TTL_MS`]. With 0, the client only asks who has the key.
     pub ttl_ms: u64,
     /// A random number of the client. A claim that is repeated with it gets the same answer.
     pub ticket: u64,
@@ -74,7 +74,8 @@ impl TakenKey {
     /// Why a claim of this key fails at `now_ms`, if it does.
     #[must_use]
     pub fn refusal(&self, claim: &KeyClaim, now_ms: u64) -> Option<FileRefusal> {
-        (now_ms < self.until_ms && claim.ticket != self.ticket).then(|| FileRefusal::KeyTaken {
+        let is_repeated = claim.ticket == self.ticket && claim.ttl_ms > 0;
+        (now_ms < self.until_ms && !is_repeated).then(|| FileRefusal::KeyTaken {
             node: self.node.clone(),
             age_ms: now_ms.saturating_sub(self.since_ms),
             left_ms: self.until_ms - now_ms,

@@ -320,7 +320,8 @@ impl Op {
     pub fn level(&self) -> Level {
         match self {
             Self::Raise(to) => *to,
-            Self::Service(_) | Self::Cut(_) | Self::Hooks(_) => Level::SERVICES,
+            Self::Service(change) => change.action.level(),
+            Self::Cut(_) | Self::Hooks(_) => Level::SERVICES,
             Self::Rule(change) => change.level(),
             Self::Snapshot(change) => change.level(),
             Self::Untrack { .. } | Self::Note(Note::MovedIn | Note::Existing(_)) => Level::UNTRACK,

@@ -22,7 +22,7 @@ pub use crate::past::Availability;
 use crate::record::{Body, FileId};
 use crate::rules::{Rule, RuleChange, RuleRefusal};
 use crate::scrub::ScrubKind;
-use crate::services::{ServiceChange, ServiceRecord, ServiceRefusal};
+use crate::services::{ListedService, ServiceChange, ServiceRefusal};
 use crate::status::{HoldLine, StoreStatus};
 use crate::time::Time;
 use crate::why::WhyReport;
@@ -293,7 +293,7 @@ pub enum Answer {
     /// To a flush of a path that only another node may change. Nothing is pending there.
     Fenced(crate::writers::Fence),
     /// To [`Query::Services`].
-    Services(Vec<ServiceRecord>),
+    Services(Vec<ListedService>),
     /// To [`Query::ChangeService`]: nothing was changed.
     ServiceRefused(ServiceRefusal),
     /// What a supervisor is to do next.

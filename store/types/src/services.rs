@@ -4,19 +4,24 @@
 //! is, carry the admin's orders to the supervisors, and let the status say how a service has fared.
 
 mod change;
+mod parts;
 mod record;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::files::Index;
+use crate::level::Level;
 use crate::locks::Locks;
 use crate::name::RelPath;
 use crate::rules::RuleSet;
 use crate::turnover::HostFate;
 
 pub use self::change::{ServiceAction, ServiceChange, ServiceRefusal, TurnReport};
+pub use self::parts::{ListedService, NOTICE_BYTES_MAX, Notice, ServiceDetails, ServiceParts};
 pub use self::record::{
     CutRun, HostTrouble, MoveFailure, ServiceOrder, ServiceRecord, ServiceState, Turn, TurnEnd,
     TurnPhase,
@@ -48,11 +53,29 @@ pub struct ServiceEntry<'a> {
     pub wall_ms: u64,
 }
 
-/// The services of a folder, the oldest first.
+/// The services of a folder, the oldest first. The state row has their details apart from the records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Services(Vec<ServiceRecord>);
+pub struct Services(Vec<ServiceRecord>, #[serde(skip)] BTreeMap<RelPath, ServiceDetails>);
 
 impl Services {
+    /// The details of the services that have any, by directory.
+    #[must_use]
+    pub fn details(&self) -> &BTreeMap<RelPath, ServiceDetails> {
+        &self.1
+    }
+
+    /// Completes records that were decoded.
+    pub fn set_details(&mut self, details: BTreeMap<RelPath, ServiceDetails>) {
+        self.1 = details;
+    }
+
+    /// All records, with their details.
+    #[must_use]
+    pub fn listed(&self) -> Vec<ListedService> {
+        let details = |it: &ServiceRecord| self.1.get(&it.directory).cloned().unwrap_or_default();
+        self.0.iter().map(|it| ListedService { record: it.clone(), details: details(it) }).collect()
+    }
+
     /// All records.
     #[must_use]
     pub fn all(&self) -> &[ServiceRecord] {
@@ -74,7 +97,8 @@ impl Services {
     /// Whether the records are within their limit.
     #[must_use]
     pub fn fits(&self) -> bool {
-        postcard::to_allocvec(self).is_ok_and(|bytes| bytes.len() <= SERVICES_BYTES_MAX)
+        // No details must take no room, or this would differ from version 0.5.0. Their count is one byte.
+        postcard::to_allocvec(&(self, &self.1)).is_ok_and(|it| it.len() <= SERVICES_BYTES_MAX + 1)
     }
 
     /// Takes up changed rules: a claim begins a turn, and a service ends with its rule.
@@ -135,6 +159,9 @@ impl Services {
         for record in &mut self.0 {
             record.follow_members(&fate);
         }
+        for details in self.1.values_mut() {
+            details.notices.retain(|node, _| matches!(fate(node), HostFate::Stays));
+        }
         self.trim();
     }
 
@@ -163,8 +190,37 @@ impl Services {
         let record = record.ok_or(ServiceRefusal::NoSuchService)?;
         record.apply(action, entry)?;
         record.name = record.name.take().or_else(|| name.cloned());
+        if action.level() > Level::SERVICES {
+            self.change_details(change, entry.node)?;
+        }
         self.trim();
         Ok(())
+    }
+
+    /// What does not fit is refused, so it costs no other record anything.
+    fn change_details(&mut self, change: &ServiceChange, node: &str) -> Result<(), ServiceRefusal> {
+        let mut grown = self.clone();
+        let details = grown.1.entry(change.directory.clone()).or_default();
+        match &change.action {
+            ServiceAction::Define(parts) => details.parts = ServiceParts::clone(parts),
+            ServiceAction::Notice(Some(it)) => {
+                details.notices.insert(node.to_owned(), it.clone());
+            }
+            _ => _ = details.notices.remove(node),
+        }
+        grown.drop_outdated();
+        grown.fits().then(|| *self = grown).ok_or(ServiceRefusal::TooMany)
+    }
+
+    fn drop_outdated(&mut self) {
+        let Self(records, details) = self;
+        records.retain(|it| it.order != ServiceOrder::Removed || !it.hosts.is_empty());
+        details.retain(|directory, details| {
+            let is_it = |it: &&ServiceRecord| {
+                it.directory == *directory && it.order != ServiceOrder::Removed
+            };
+            records.iter().find(is_it).is_some_and(|it| details.follow(it))
+        });
     }
 
     fn check_name(&self, name: &str, directory: &RelPath) -> Result<(), ServiceRefusal> {
@@ -193,15 +249,19 @@ impl Services {
         Ok(())
     }
 
-    /// Drops the records that no host needs any more. If room is short, past turns go first, and then the newest records.
+    /// Drops the records that no host needs any more. If room is short, notices and past turns go first, and then the
+    /// newest records.
     fn trim(&mut self) {
-        self.0.retain(|it| it.order != ServiceOrder::Removed || !it.hosts.is_empty());
+        self.drop_outdated();
         if !self.fits() {
+            self.1.values_mut().for_each(|it| it.notices.clear());
             for record in &mut self.0 {
                 record.cut_runs.clear();
                 record.turns.drain(..record.turns.len().saturating_sub(1));
             }
-            while !self.fits() && self.0.pop().is_some() {}
+            while !self.fits() && self.0.pop().is_some() {
+                self.drop_outdated();
+            }
         }
     }
 }

@@ -150,6 +150,8 @@ pub struct StoreStatus {
     pub hindered: Option<Hindered>,
     /// The directories that have a writer.
     pub writers: Vec<crate::writers::WriterStatus>,
+    /// The details of the services that have any, by directory.
+    pub service_details: std::collections::BTreeMap<RelPath, crate::services::ServiceDetails>,
     /// How far it is with the data of each service.
     pub services: Vec<crate::service_lag::ServiceProgress>,
 }

@@ -316,7 +316,8 @@ impl Client {
     }
 
     /// Takes the key of a job for `ttl`. The error has the code `taken` if another client has it. After an unknown
-    /// outcome, ask again with the same `ticket`, a random number.
+    /// outcome, ask again with the same `ticket`, a random number. A `ttl` of zero takes nothing: the error is
+    /// `taken` or `not-found`.
     ///
     /// # Errors
     /// See [`Client::stat`].

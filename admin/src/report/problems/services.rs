@@ -1,7 +1,12 @@
 //! The problems of a service that follow from its lock, its standbys and its record.
 
+use std::collections::BTreeMap;
+
 use pickbox_types::cuts::STALE_CUT_MS;
-use pickbox_types::services::{HostTrouble, ServiceOrder, ServiceRecord, ServiceState, TurnEnd};
+use pickbox_types::name::RelPath;
+use pickbox_types::services::{
+    HostTrouble, Notice, ServiceDetails, ServiceOrder, ServiceRecord, ServiceState, TurnEnd,
+};
 use pickbox_types::terminal::shell_word;
 use pickbox_types::writers::WriterStatus;
 
@@ -37,6 +42,36 @@ pub(in crate::report) fn of_service(report: &StatusReport, status: &WriterStatus
     of_cluster
         .chain(hosts.filter_map(|(node, trouble)| of_host(status, node, (*trouble)?)))
         .collect()
+}
+
+/// The problems that the supervisors have found. `me` is the node that reports them.
+#[must_use]
+pub fn of_notices(me: &str, services: &BTreeMap<RelPath, ServiceDetails>) -> Vec<Problem> {
+    let mut all = Vec::new();
+    for (directory, details) in services {
+        for (node, Notice { text, is_bar }) in &details.notices {
+            let problem = if *is_bar {
+                let text = format!("{node} cannot run the service in {directory}: {text}");
+                Problem::new(ProblemKind::StandbyUnfit, node, text)
+            } else {
+                let text = format!("the service in {directory} runs on {node}, but {text}");
+                Problem::new(ProblemKind::ServiceFailing, me, text)
+            };
+            all.push(Problem { directory: Some(directory.to_string()), ..problem });
+        }
+    }
+    all
+}
+
+/// Whether one of these `notices` says better what a problem says.
+pub(in crate::report) fn is_explained(problem: &Problem, notices: &[Problem]) -> bool {
+    let kind = match problem.kind {
+        ProblemKind::ServiceMissing => ProblemKind::StandbyUnfit,
+        kind => kind,
+    };
+    notices.iter().any(|it| {
+        (it.kind, &it.node_id, &it.directory) == (kind, &problem.node_id, &problem.directory)
+    })
 }
 
 /// The problem of a host that is meant to have a service, and neither runs it nor stands by.

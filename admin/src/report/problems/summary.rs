@@ -102,6 +102,11 @@ impl StatusReport {
                 "Change the rule, or turn cuts off",
                 Here("pickbox rule list"),
             ),
+            _ if problem.kind == Kind::ServiceFailing && !self.keeps_failing(problem) => (
+                "Service {service} runs, but is at risk",
+                "See what it lacks",
+                Here("pickbox service list"),
+            ),
             (summary, ..) if self.is_of_transient_hook(problem) => {
                 (summary, "Read its output on {host}", Manual)
             }
@@ -117,6 +122,12 @@ impl StatusReport {
             There(template) => Some(command(template, Place::On(&problem.node_id))),
         };
         Problem { summary: line(summary), action: line(action), command, ..problem.clone() }
+    }
+
+    fn keeps_failing(&self, problem: &Problem) -> bool {
+        let mut services =
+            self.writers.iter().filter(|it| Some(&it.directory) == problem.directory.as_ref());
+        services.all(|it| it.state == Some(pickbox_types::services::ServiceState::Failing))
     }
 
     /// Whether it is a problem of `pickbox run`, which keeps no log.

@@ -3,10 +3,10 @@
 //! A query is `groups user NUMBER`, `groups processes NUMBER` or `groups name NAME`. Its reply is
 //! `groups NUMBER...:QUERY`.
 
-use std::fs;
 use std::os::unix::fs::MetadataExt;
 
 use pickbox_admin::{GroupSource, SystemGroups};
+use pickbox_store::folder::processes;
 
 /// A look-up whose result is a list of group numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,11 +66,11 @@ fn numbers(text: &str) -> impl Iterator<Item = u32> {
 
 /// The directory of a process belongs to its effective user (`proc_pid(5)`).
 fn groups_of_processes(uid: u32) -> Vec<u32> {
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let own = processes.filter(|process| process.metadata().is_ok_and(|found| found.uid() == uid));
+    let own =
+        processes::all().filter(|it| it.path().metadata().is_ok_and(|found| found.uid() == uid));
     let mut groups = Vec::new();
-    for status in own.filter_map(|process| fs::read(process.path().join("status")).ok()) {
-        for line in String::from_utf8_lossy(&status).lines() {
+    for status in own.map(|process| process.text("status")) {
+        for line in status.lines() {
             let listed = line.strip_prefix("Gid:").or_else(|| line.strip_prefix("Groups:"));
             groups.extend(numbers(listed.unwrap_or_default()));
         }

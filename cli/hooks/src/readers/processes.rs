@@ -1,11 +1,11 @@
 //! The processes and mounts that use the copy of a hook, as far as proc(5) shows them.
 
 use std::fmt::{self, Display};
-use std::fs;
 use std::path::PathBuf;
 
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::folder::MountLine;
+use pickbox_store::folder::processes::{self, Process};
 use serde::Serialize;
 
 use super::names::CopyNames;
@@ -30,14 +30,16 @@ impl Display for ReadingProcess {
 /// besides the `common` ones, as in a container.
 pub(super) fn reading(names: &CopyNames, common: &[PathBuf]) -> Vec<ReadingProcess> {
     let (parent, source) = (std::os::unix::process::parent_id(), MountSource::of(names));
-    let pids = entries("/proc").filter_map(|path| path.file_name()?.to_str()?.parse().ok());
-    let reads = |pid: &u32| {
+    let reads = |process: &Process| {
+        let mut points = source.iter().flat_map(|it| it.points(process.pid));
         // The shell that runs this command may have a whole script as its argument.
-        has_open(*pid, names)
-            || *pid != parent && names_it(*pid, names)
-            || source.iter().flat_map(|it| it.points(pid)).any(|point| !common.contains(&point))
+        process.uses(names.trees())
+            || names.are_in(&process.text("maps"))
+            || process.pid != parent && names_it(*process, names)
+            || points.any(|point| !common.contains(&point))
     };
-    pids.filter(|pid| *pid != std::process::id()).filter(reads).map(describe).collect()
+    let found = processes::all().filter(|it| it.pid != std::process::id()).filter(reads);
+    found.map(|it| ReadingProcess { pid: it.pid, name: it.name(), unit: it.unit() }).collect()
 }
 
 /// The directory of the copies as a table of mounts names it.
@@ -69,32 +71,8 @@ impl MountSource {
     }
 }
 
-fn has_open(pid: u32, names: &CopyNames) -> bool {
-    let places = ["cwd", "root"].map(|name| PathBuf::from(format!("/proc/{pid}/{name}")));
-    let mut links = places.into_iter().chain(entries(&format!("/proc/{pid}/fd")));
-    links.any(|link| link.read_link().is_ok_and(|it| it.starts_with(names.trees())))
-        || names.are_in(&text(pid, "maps"))
-}
-
-fn names_it(pid: u32, names: &CopyNames) -> bool {
+fn names_it(process: Process, names: &CopyNames) -> bool {
     let is_setting = |it: &&str| !it.starts_with("PWD=") && !it.starts_with("OLDPWD=");
-    names.are_in(&text(pid, "cmdline"))
-        || text(pid, "environ").split('\0').filter(is_setting).any(|it| names.are_in(it))
-}
-
-fn describe(pid: u32) -> ReadingProcess {
-    let groups = text(pid, "cgroup");
-    let unit =
-        groups.rsplit(['/', '\n']).find(|name| name.ends_with(".service")).map(str::to_owned);
-    ReadingProcess { pid, name: text(pid, "comm").trim_end().to_owned(), unit }
-}
-
-/// A process may end at any time, and then has nothing.
-fn text(pid: u32, name: &str) -> String {
-    String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/{name}")).unwrap_or_default())
-        .into_owned()
-}
-
-fn entries(directory: &str) -> impl Iterator<Item = PathBuf> + use<> {
-    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
+    names.are_in(&process.text("cmdline"))
+        || process.text("environ").split('\0').filter(is_setting).any(|it| names.are_in(it))
 }

@@ -41,18 +41,41 @@ impl Directory {
             return Err(Errno::NOTEMPTY.into());
         }
         // The copies must not inherit an ACL from the place where they are made.
-        for name in ACLS {
-            match removexattr(to.held(), name) {
-                Err(Errno::NODATA | Errno::OPNOTSUPP) => {}
-                other => other?,
-            }
-        }
+        to.remove_access_lists()?;
         let (found, top) = (self.metadata()?, to.file()?);
         let mut copy =
             TreeCopy { top: to, linked: BTreeMap::new(), buffer: vec![0; XATTR_BYTES_MAX] };
         copy.entries(self, to, 0)?;
         copy.attributes(self, &found, to)?;
         Ok(syncfs(top)?)
+    }
+
+    /// Gives another directory the owner, the mode, the times, the extended attributes and the ACLs of this one.
+    ///
+    /// # Errors
+    /// If they cannot be read or stored.
+    pub fn copy_attributes_to(&self, to: &Self) -> io::Result<()> {
+        to.remove_access_lists()?;
+        let buffer = vec![0; XATTR_BYTES_MAX];
+        TreeCopy { top: to, linked: BTreeMap::new(), buffer }.attributes(
+            self,
+            &self.metadata()?,
+            to,
+        )
+    }
+
+    /// Removes its ACL, and the one that it passes on.
+    ///
+    /// # Errors
+    /// If that is not allowed.
+    pub fn remove_access_lists(&self) -> io::Result<()> {
+        for name in ACLS {
+            match removexattr(self.held(), name) {
+                Err(Errno::NODATA | Errno::OPNOTSUPP) => {}
+                other => other?,
+            }
+        }
+        Ok(())
     }
 }
 

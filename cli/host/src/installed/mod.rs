@@ -5,6 +5,7 @@ pub mod instance;
 pub mod mark;
 pub mod mirrors;
 pub mod nodes;
+pub mod service_layout;
 pub mod service_place;
 pub mod undone;
 

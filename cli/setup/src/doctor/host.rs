@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use pickbox_daemon::kernel::KernelSupport;
-use pickbox_host::programs::output_of;
+use pickbox_host::Host;
 use pickbox_watch::{WatchBudget, budget, instances_max};
 use rustix::process::{Resource, getrlimit};
 
@@ -89,7 +89,8 @@ fn judge_clock(is_synchronised: Option<bool>) -> Check {
 
 /// What systemd knows about the kernel's clock; `None` where there is no systemd, as in most containers.
 fn is_synchronised() -> Option<bool> {
-    let words = output_of("timedatectl", &["show", "--property=NTPSynchronized", "--value"])?;
+    let words =
+        Host::real().run("timedatectl", &["show", "--property=NTPSynchronized", "--value"]).ok()?;
     match words.trim() {
         "yes" => Some(true),
         "no" => Some(false),

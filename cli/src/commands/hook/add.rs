@@ -1,30 +1,27 @@
 //! `pickbox hook add`.
 
 use std::ffi::OsString;
-use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use pickbox_admin::client::{Address, Target};
 use pickbox_admin::status::Role;
 use pickbox_client::ask::fetch_status;
-use pickbox_client::{Access, Session, SharedFlags, hook_reports, physical};
+use pickbox_client::{Access, Session, SharedFlags, physical};
 use pickbox_hooks::definition::HookDefinition;
-use pickbox_hooks::hook::{Hook, HookJob};
-use pickbox_hooks::journal::first_status;
-use pickbox_hooks::live_link::{LiveLink, absolute_link};
-use pickbox_hooks::readers::HookCopy;
-use pickbox_hooks::registry::{HookFiles, HookRegistry, covered_folders, no_folder};
+use pickbox_hooks::hook::HookJob;
+use pickbox_hooks::live_link::absolute_link;
+use pickbox_hooks::management::{checked_hooks, find_place, find_program, store};
+use pickbox_hooks::registry::{HookRegistry, covered_folders, no_folder};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::installed::installed_nodes;
 use pickbox_host::text::output::{say, show_json, show_text};
-use pickbox_raft::terminal::{shell_path, shell_word};
+use pickbox_raft::terminal::shell_path;
 use pickbox_setup::start_hook_runner;
-use pickbox_store::hook_status::HOOKS_MAX;
 use pickbox_store::name::RelPath;
 use serde::Serialize;
 
 use super::arguments::AddHook;
-use super::manage::{await_replaced, folder_of, mention_frozen, remove_files};
+use super::manage::folder_of;
 use crate::shared::followed_path::followed_path;
 
 /// The output of `--json`.
@@ -99,37 +96,6 @@ pub(super) fn add(
     Ok(Exit::Ok)
 }
 
-/// Adds a hook as `--replace` does.
-pub(crate) fn install(
-    registry: &HookRegistry,
-    name: &str,
-    definition: &HookDefinition,
-) -> Result<(), CliError> {
-    let (files, formers) = find_place(registry, name, definition)?;
-    store(&files, definition, &formers)
-}
-
-/// Writes a definition in the place of the former ones, and tells the daemons.
-fn store(
-    files: &HookFiles,
-    definition: &HookDefinition,
-    formers: &[HookFiles],
-) -> Result<(), CliError> {
-    let (hooks, was_valid) = (checked_hooks(files, definition)?, files.read().is_ok());
-    formers.iter().try_for_each(remove_files)?;
-    let keeps_link = hooks.iter().any(|(_, hook)| hook.job.copy_to == files.link());
-    let left = if keeps_link { Vec::new() } else { HookCopy::of([files]) };
-    files.write(definition)?;
-    mention_frozen(&left);
-    for (files, hook) in &hooks {
-        if was_valid {
-            await_replaced(files, &hook.job.fingerprint());
-        }
-        announce(files, hook);
-    }
-    Ok(())
-}
-
 fn for_one_folder(
     on: Option<&str>,
     shared: &SharedFlags,
@@ -172,28 +138,6 @@ fn for_all_folders(shared: &SharedFlags, job: &HookJob) -> Result<WantedHook, Cl
     Ok(WantedHook { definition: HookDefinition::new(None, None, job)?, outdated: None, occasion })
 }
 
-/// The hook for each of its folders, if it is safe to run.
-fn checked_hooks(
-    files: &HookFiles,
-    definition: &HookDefinition,
-) -> Result<Vec<(HookFiles, Hook)>, CliError> {
-    let hooks = files.hooks(definition)?;
-    hooks
-        .iter()
-        .filter_map(|(_, hook)| hook.job.copy_to.as_deref())
-        .try_for_each(LiveLink::check_place)?;
-    Ok(hooks)
-}
-
-/// From now on `pickbox wait --hooks` waits for the hook. A runner that has taken it up reports by itself.
-fn announce(files: &HookFiles, hook: &Hook) {
-    if files.state.load().fingerprint != hook.job.fingerprint()
-        && let Err(error) = hook_reports::send(&hook.target, &first_status(hook))
-    {
-        say(format_args!("pickbox: warning: `pickbox status` will not show this hook: {error}"));
-    }
-}
-
 /// The job that the command line describes, with the whole folder in the place of its path.
 fn job_of(arguments: &AddHook, command: &[OsString]) -> Result<HookJob, CliError> {
     if arguments.on.is_some() == arguments.on_status {
@@ -217,28 +161,6 @@ fn job_of(arguments: &AddHook, command: &[OsString]) -> Result<HookJob, CliError
     Ok(job)
 }
 
-/// The absolute path of a program, since the runner has another working directory and another `PATH`.
-pub(crate) fn find_program(program: &Path) -> Result<PathBuf, CliError> {
-    let candidates: Vec<PathBuf> = if program.as_os_str().as_encoded_bytes().contains(&b'/') {
-        vec![program.to_owned()]
-    } else {
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        std::env::split_paths(&path).map(|directory| directory.join(program)).collect()
-    };
-    let is_program = |path: &&PathBuf| {
-        path.metadata()
-            .is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o111 != 0)
-    };
-    let found = candidates.iter().find(is_program).and_then(|path| std::path::absolute(path).ok());
-    found.ok_or_else(|| {
-        CliError::Usage(format!(
-            "The program {} was not found, or is not executable. The command is run without a shell: pass its \
-             words separately after --, or use sh -c '...'.",
-            shell_word(program.as_os_str().as_encoded_bytes())
-        ))
-    })
-}
-
 /// The address to store for a daemon that was started by hand: its socket, if it has one in the usual place.
 fn address(session: &Session, folder: &Path) -> Result<Option<String>, CliError> {
     if installed_nodes().iter().any(|node| physical(&node.folder) == folder) {
@@ -259,47 +181,4 @@ fn address(session: &Session, folder: &Path) -> Result<Option<String>, CliError>
         ));
     }
     Ok(Some(address.to_string()))
-}
-
-/// The files for a hook, and those of the hooks for single folders that a hook for all would replace. Refuses a hook that
-/// would get in the way of another.
-fn find_place(
-    registry: &HookRegistry,
-    name: &str,
-    definition: &HookDefinition,
-) -> Result<(HookFiles, Vec<HookFiles>), CliError> {
-    let is_here = |other: &HookDefinition| other.shares_folder(definition);
-    let link_of = |definition: &HookDefinition| definition.job().ok()?.copy_to;
-    let (same, others): (Vec<_>, Vec<_>) = registry
-        .definitions()?
-        .into_iter()
-        .partition(|(files, it)| files.name == name && is_here(it));
-    if let Some(link) = link_of(definition)
-        && let Some((files, _)) = others.iter().find(|(_, it)| link_of(it).as_ref() == Some(&link))
-    {
-        let text = format!(
-            "The hook {} copies to {} already. Choose another path.",
-            files.name,
-            shell_path(link)
-        );
-        return Err(CliError::Cluster(text));
-    }
-    let is_full = |top: &PathBuf| {
-        others.iter().filter(|(_, it)| it.top().is_none_or(|it| it == *top)).count() >= HOOKS_MAX
-    };
-    if definition.top().map_or_else(covered_folders, |top| vec![top]).iter().any(is_full) {
-        let text =
-            format!("A folder can have at most {HOOKS_MAX} hooks on a host. Remove one first.");
-        return Err(CliError::Cluster(text));
-    }
-    let (alike, unlike): (Vec<_>, Vec<_>) =
-        same.into_iter().partition(|(_, it)| it.all_folders == definition.all_folders);
-    if !definition.all_folders && !unlike.is_empty() {
-        return Err(CliError::Cluster(format!(
-            "The hook {name} covers all folders of this host. Choose another name, or remove that hook first."
-        )));
-    }
-    let new = || registry.files_for(definition.folder.as_deref(), name);
-    let files = alike.into_iter().next().map_or_else(new, |(files, _)| files);
-    Ok((files, unlike.into_iter().map(|(files, _)| files).collect()))
 }

@@ -8,13 +8,14 @@ use pickbox_admin::node_report::Reached;
 use pickbox_client::ask::fetch_status;
 use pickbox_client::{Session, SharedFlags, physical};
 use pickbox_hooks::definition::{HookDefinition, path_word};
+use pickbox_hooks::management::flags_of;
 use pickbox_hooks::registry::{HookFiles, HookRegistry, target_of};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::installed::installed_nodes;
 use pickbox_host::installed::undone::undone_folders;
 use pickbox_host::text::output::{say, show_json, show_text, table};
 use pickbox_host::text::time_text;
-use pickbox_raft::terminal::{shell_path, shell_word};
+use pickbox_raft::terminal::shell_path;
 use pickbox_store::hook_status::{HookState, HookStatus, HookTrigger};
 use serde::Serialize;
 
@@ -148,22 +149,6 @@ fn describe(folder: &FolderHooks) -> String {
         lines.push(format!("{name} on this host: {}", flags_of(definition)));
     }
     lines.join("\n") + "\n"
-}
-
-/// What a valid hook does, as the flags of `pickbox hook add`.
-pub(crate) fn flags_of(definition: &HookDefinition) -> String {
-    let Ok(job) = definition.job() else { return String::new() };
-    let mut words = vec![
-        job.path
-            .map_or("--on-status".to_owned(), |it| format!("--on {}", shell_word(path_word(&it)))),
-    ];
-    words.extend(definition.all_folders.then(|| "--all-folders".to_owned()));
-    words.extend(job.copy_to.map(|link| format!("--copy-to {}", shell_path(link))));
-    words.extend(job.check.map(|check| format!("--check {}", shell_word(check))));
-    words.extend(job.is_one_at_a_time.then(|| "--one-at-a-time".to_owned()));
-    words.push("--".to_owned());
-    words.extend(job.command.iter().map(|word| shell_word(word.as_encoded_bytes())));
-    words.join(" ")
 }
 
 fn row(hook: &ListedHook) -> Vec<String> {

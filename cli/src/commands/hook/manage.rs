@@ -1,35 +1,19 @@
 //! `pickbox hook remove`, `run` and `log`: the commands about one hook of this host.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
-use pickbox_admin::Code;
-use pickbox_admin::client::Target;
 use pickbox_admin::node_report::NodeReport;
-use pickbox_client::ask::fetch_status;
 use pickbox_client::{HostFolders, Session, SharedFlags, hook_reports, physical};
-use pickbox_hooks::inbox::StopOrder;
-use pickbox_hooks::journal::wall_ms;
-use pickbox_hooks::readers::HookCopy;
-use pickbox_hooks::recipients::owners;
-use pickbox_hooks::registry::{HookFiles, HookRegistry, no_folder, set_up_daemons, target_of};
-use pickbox_hooks::removals::{self, Announced};
-use pickbox_hooks::serve::{GRACE, RunningHook};
+use pickbox_hooks::management::{RunBy, not_found, remove_files, run_until};
+use pickbox_hooks::registry::{HookFiles, HookRegistry, no_folder};
 use pickbox_hooks::state_directory::LoggedRun;
 use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::installed::installed_nodes;
-use pickbox_host::installed::undone::undone_folders;
 use pickbox_host::signals::stop_signals;
 use pickbox_host::text::output::{say, show_json, show_text};
 use pickbox_host::text::time_text;
-use pickbox_raft::clock;
-use pickbox_raft::terminal::shell_path;
 use serde::Serialize;
 
 use super::arguments::LogHook;
-
-/// How often the runner's files are looked at.
-const LOOK: Duration = Duration::from_millis(100);
 
 /// The folder on this host that a command works on.
 pub(super) fn folder_of(session: &Session) -> Result<PathBuf, CliError> {
@@ -80,12 +64,6 @@ fn find_running(name: &str, shared: &SharedFlags) -> Result<Vec<HookFiles>, CliE
     if all.is_empty() { Err(not_found(name)) } else { Ok(all) }
 }
 
-fn not_found(name: &str) -> CliError {
-    let text =
-        format!("this host has no hook {name}; `pickbox hook list` shows the hooks of all hosts");
-    CliError::Refused { code: Code::NotFound, text }
-}
-
 /// The output of `remove --json`.
 #[derive(Serialize)]
 struct RemovedHook<'a> {
@@ -123,76 +101,6 @@ pub(super) fn remove(name: &str, shared: &SharedFlags) -> Result<Exit, CliError>
     Ok(Exit::Ok)
 }
 
-/// Removes a stored hook with its progress, and makes its daemons forget it.
-pub(super) fn remove_files(stored: &HookFiles) -> Result<(), CliError> {
-    let mut all = stored.for_each_folder();
-    let targets = daemons_of(stored);
-    let copies = HookCopy::of([stored]);
-    stored.delete()?;
-    mention_frozen(&copies);
-    // Its directory has those of the others in it.
-    all.push(stored.clone());
-    all.iter().try_for_each(remove_state)?;
-    let (mut undone, folders) = (set_up_daemons(&installed_nodes()), undone_folders());
-    undone.retain(|(top, _)| folders.contains(top));
-    for target in &targets {
-        if removals::announce(target, &stored.name)? == Announced::Later
-            && undone.iter().all(|(_, it)| it != target)
-        {
-            say(
-                "pickbox: warning: the daemon is not running. The runner of hooks tells it of the removal when it is back.",
-            );
-        }
-    }
-    Ok(())
-}
-
-/// Names the copies that a hook leaves behind.
-pub(super) fn mention_frozen(copies: &[HookCopy]) {
-    for copy in copies {
-        say(copy.frozen_text().trim_end());
-    }
-}
-
-/// The daemons that know of a stored hook. That of an undone folder would miss it when it is set up again.
-fn daemons_of(files: &HookFiles) -> Vec<Target> {
-    let installed = installed_nodes();
-    let target = match files.read() {
-        Ok(it) if it.all_folders => {
-            return set_up_daemons(&installed).into_iter().map(|(_, target)| target).collect();
-        }
-        definition => definition.and_then(|it| target_of(&it, &installed)),
-    };
-    target.map_or_else(|_| owners(files), |target| vec![target])
-}
-
-fn remove_state(files: &HookFiles) -> Result<(), CliError> {
-    let cannot = || CliError::local(format!("Cannot remove {}", shell_path(&files.state.0)));
-    let until = clock::now() + GRACE * 3;
-    // The runner holds the lock until the hook's command has ended.
-    while files.state.try_lock().map_err(cannot())?.is_none() {
-        if clock::now() >= until {
-            return Err(CliError::Cluster(format!(
-                "The definition of {} was removed, but its runner does not stop it. Restart the runner: systemctl \
-                 restart pickbox-hooks",
-                files.name
-            )));
-        }
-        std::thread::sleep(LOOK);
-    }
-    files.state.remove().map_err(cannot())
-}
-
-/// Waits until a runner that has the former definition of a hook has ended it. Until then its reports would make
-/// `pickbox wait --hooks` take the new one for done.
-pub(super) fn await_replaced(files: &HookFiles, fingerprint: &str) {
-    let until = clock::now() + GRACE * 2;
-    let is_taken = || files.state.try_lock().is_ok_and(|lock| lock.is_none());
-    while is_taken() && files.state.load().fingerprint != fingerprint && clock::now() < until {
-        std::thread::sleep(LOOK);
-    }
-}
-
 pub(super) fn run_now(name: &str, shared: &SharedFlags) -> Result<Exit, CliError> {
     let runs = find_running(name, shared)?.iter().map(run_once).collect::<Result<Vec<_>, _>>()?;
     let failed = runs.iter().find(|run| run.failed.is_some());
@@ -211,55 +119,6 @@ fn run_once(files: &HookFiles) -> Result<LoggedRun, CliError> {
         Ok(()) => Err(CliError::Cluster("Interrupted. The run may still take place.".to_owned())),
         Err(_) => Ok(()),
     })
-}
-
-/// Which process may run a hook on request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RunBy {
-    /// The runner, or this one if no runner has the hook.
-    Anyone,
-    /// Only the runner, which has another environment than this one.
-    Runner,
-}
-
-/// Asks for a run, and waits for it until `pause` fails. That waits for the time that it is given.
-pub(crate) fn run_until(
-    files: &HookFiles,
-    by: RunBy,
-    pause: impl Fn(Duration) -> Result<(), CliError>,
-) -> Result<LoggedRun, CliError> {
-    let hook = files.hook(&files.read()?)?;
-    if hook.job.path.is_some() {
-        fetch_status(&hook.target)?;
-    }
-    let earlier = files.state.runs().iter().filter_map(|run| run.request).max().unwrap_or(0);
-    let number = wall_ms().max(earlier + 1);
-    let mut own = None;
-    let answer = loop {
-        // The request is removed after its run is logged, so it must be read first.
-        let is_requested = files.state.requested() >= Some(number);
-        if let Some(run) = files.state.runs().into_iter().find(|run| run.request >= Some(number)) {
-            break Ok(run);
-        }
-        if !files.exists() {
-            break Err(not_found(&files.name));
-        }
-        if !is_requested {
-            files.state.request(number).map_err(CliError::local("Cannot ask the runner"))?;
-        }
-        if own.is_none() && by == RunBy::Anyone {
-            own = RunningHook::start(hook.clone(), Some(files.state.clone()))?;
-        }
-        own.iter_mut().for_each(RunningHook::pass_request);
-        if let Err(error) = pause(LOOK) {
-            break Err(error);
-        }
-    };
-    if let Some(own) = own {
-        own.stop(StopOrder { deadline: clock::now(), is_final: false });
-        own.join();
-    }
-    answer
 }
 
 pub(super) fn log(arguments: &LogHook, shared: &SharedFlags) -> Result<Exit, CliError> {

@@ -13,10 +13,7 @@ use pickbox_client::SharedFlags;
 use pickbox_hooks::serve;
 use pickbox_host::exit::{CliError, Exit};
 
-pub(crate) use self::add::{find_program, install};
 use self::arguments::{HookAction, HookArguments};
-pub(crate) use self::list::flags_of;
-pub(crate) use self::manage::{RunBy, run_until};
 
 /// Runs a subcommand of `pickbox hook`. `command` has the words after `--`.
 pub(crate) fn hook(

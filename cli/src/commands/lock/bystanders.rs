@@ -17,7 +17,7 @@ use pickbox_raft::clock;
 use pickbox_store::name::RelPath;
 use pickbox_watch::CloseWatch;
 
-use crate::shared::open_files::{lineage, written_below};
+use pickbox_store::folder::processes::{lineage, written_below};
 
 /// The node reports a file as open from its first write on, which may come between two questions.
 const TRIES: usize = 3;

@@ -16,7 +16,7 @@ use pickbox_trees::batches::{
     Achieved, LARGE_BYTES_MAX, NotSent, TaskBatch, TaskRefusal, carry_out,
 };
 
-use crate::shared::progress::with_progress;
+use pickbox_client::progress::with_progress;
 
 /// A node that has refused a file removes old versions. It gets so many pauses for that.
 const SPACE_PAUSES: usize = 50;

@@ -1,31 +1,37 @@
-//! Finds the processes of a service: those of its command, its cgroups and its containers, and their descendants.
+//! Finds the processes of a service: those of its command, its cgroups, its containers and its jobs, and their
+//! descendants.
 //!
-//! A container is recognised by its mounts, whatever engine has started it. A census lists all processes of the host,
-//! but examines only the young ones and those of the service, so it is quick enough for a pause.
+//! A pause also takes in any other container that can write to the data, but nothing ends such a one. A census lists all
+//! processes of the host, but examines only the young ones and those of the service, so it is quick enough for a pause.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::os::unix::fs::DirEntryExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use pickbox_raft::clock;
-use rustix::process::{RawPid, getpid};
+use pickbox_store::folder::processes::{self, Process};
+use rustix::process::{RawPid, Signal, getpid};
 
 use super::data_place::DataPlace;
 use super::freezer::{Freezer, FreezerState, Hierarchies, Membership};
-use crate::processes::ProcessStat;
+use crate::processes::{KILLED_MAX, PAUSE, ProcessId, ProcessStat, Title};
+use crate::unit::Roster;
 
 /// A process may take this long after its start to enter its container or its unit.
 const YOUTH: Duration = Duration::from_secs(10);
 /// Older ones are examined this often.
 const REVIEW_EVERY: Duration = Duration::from_secs(30);
 
-/// Where the processes of a running service are, apart from its containers.
+/// Where the processes of a running service are.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Extent {
     /// The cgroups that belong to it, as paths in their hierarchy.
     pub(crate) cgroups: Vec<PathBuf>,
+    /// The first processes of its containers.
+    pub(crate) containers: Vec<ProcessId>,
+    /// The file in which the runner of its units keeps both up to date.
+    pub(crate) roster: Option<PathBuf>,
     /// The guard of its command, which leads the command's process group.
     pub(crate) guard: Option<RawPid>,
     /// The reaper of its command. It would pass SIGCONT on, so it is not stopped.
@@ -39,11 +45,87 @@ pub(crate) struct Extent {
 }
 
 impl Extent {
+    /// The same with what the roster has now.
+    pub(crate) fn current(mut self) -> Self {
+        if let Some(roster) = self.roster.as_deref().and_then(Roster::read) {
+            self.cgroups = [roster.cgroups, roster.guests].concat();
+            self.containers = roster.containers;
+        }
+        self
+    }
+
+    /// The living processes that belong to the service, and so may be ended.
+    pub(crate) fn own_processes(&self, place: Option<&DataPlace>) -> Vec<ProcessStat> {
+        let examine = |key: Process| {
+            let stat = ProcessStat::of(key.pid.cast_signed())?;
+            let cgroups = if self.cgroups.is_empty() {
+                Membership::default()
+            } else {
+                Membership::of(key.pid)
+            };
+            let is_job =
+                stat.title == Title::Job && place.is_some_and(|it| it.admits_job(stat.pid));
+            Some(Examined { key, stat, cgroups, is_contained: false, is_job })
+        };
+        let own = extract_service(&mut processes::all().filter_map(examine).collect(), self);
+        own.into_iter().filter(|it| self.can_write(it)).map(|it| it.stat).collect()
+    }
+
+    /// Ends the processes of the service that are not `spared`: with SIGKILL if `is_patient` no longer holds, and
+    /// before that with SIGTERM. Returns whether all have ended.
+    pub(crate) fn end_processes(
+        &self,
+        place: Option<&DataPlace>,
+        is_patient: impl Fn(Duration) -> bool,
+        spared: impl Fn(&ProcessStat) -> bool,
+    ) -> bool {
+        let (start, mut extent, mut killed_at) = (clock::now(), self.clone(), None);
+        let mut is_first = true;
+        loop {
+            let mut left = extent.own_processes(place);
+            left.retain(|it| !spared(it));
+            let now = clock::now();
+            if left.is_empty() || killed_at.is_some_and(|at| now >= at + KILLED_MAX) {
+                return left.is_empty();
+            }
+            // A descendant is found only as long as its parent lives.
+            extent.containers = left.iter().map(ProcessStat::id).collect();
+            let signals: &[Signal] = if !is_patient(now.duration_since(start)) {
+                killed_at.get_or_insert(now);
+                &[Signal::KILL]
+            } else if std::mem::take(&mut is_first) {
+                &[Signal::TERM, Signal::CONT]
+            } else {
+                &[]
+            };
+            for process in &left {
+                for signal in signals {
+                    process.signal(*signal);
+                }
+            }
+            std::thread::sleep(PAUSE * 5);
+        }
+    }
+
+    /// The processes that only stand for others write nothing.
+    fn can_write(&self, process: &Examined) -> bool {
+        ![self.guard, self.reaper].contains(&Some(process.stat.pid))
+            && !process.is_job
+            && process.stat.living_thread().is_some()
+    }
+
+    /// Whether a process is in one of its cgroups.
+    pub(crate) fn encloses(&self, cgroups: &Membership) -> bool {
+        cgroups.managed().any(|it| self.cgroup_around(it).is_some())
+    }
+
     fn includes(&self, process: &Examined) -> bool {
         process.is_contained
+            || process.is_job
+            || self.containers.contains(&process.stat.id())
             || self.guard == Some(process.stat.group)
             || self.command.or(self.reaper) == Some(process.stat.pid)
-            || process.cgroups.managed().any(|it| self.cgroup_around(it).is_some())
+            || self.encloses(&process.cgroups)
     }
 
     fn cgroup_around(&self, cgroup: &Path) -> Option<&PathBuf> {
@@ -69,19 +151,14 @@ impl ServiceProcess {
     }
 }
 
-/// An entry of `/proc`. Its inode changes when another process gets the number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct ProcessKey {
-    pid: RawPid,
-    ino: u64,
-}
-
 #[derive(Debug)]
 struct Examined {
-    key: ProcessKey,
+    key: Process,
     stat: ProcessStat,
     cgroups: Membership,
     is_contained: bool,
+    /// Whether it is the parent of a job.
+    is_job: bool,
 }
 
 /// What is known of the processes of this host.
@@ -90,10 +167,12 @@ pub(super) struct Census {
     pub(super) place: DataPlace,
     hierarchies: Hierarchies,
     /// The processes that are neither young nor part of the service.
-    strangers: BTreeSet<ProcessKey>,
+    strangers: BTreeSet<Process>,
     /// The young ones that were not part of it before the pause.
-    bystanders: BTreeSet<ProcessKey>,
-    contained: BTreeSet<ProcessKey>,
+    bystanders: BTreeSet<Process>,
+    contained: BTreeSet<Process>,
+    /// The containers of the service when the strangers were judged.
+    containers: Vec<ProcessId>,
     reviewed_at: Instant,
 }
 
@@ -105,6 +184,7 @@ impl Census {
             strangers: BTreeSet::new(),
             bystanders: BTreeSet::new(),
             contained: BTreeSet::new(),
+            containers: Vec::new(),
             reviewed_at: clock::now(),
         }
     }
@@ -121,8 +201,8 @@ impl Census {
         self.bystanders.clear();
         let (own, others) = self.divide(extent)?;
         for other in &others {
-            let set =
-                if other.stat.age() < YOUTH { &mut self.bystanders } else { &mut self.strangers };
+            let may_join = other.stat.age() < YOUTH || other.stat.title == Title::Tool;
+            let set = if may_join { &mut self.bystanders } else { &mut self.strangers };
             set.insert(other.key);
         }
         Ok(self.with_freezers(&own, extent))
@@ -143,21 +223,17 @@ impl Census {
 
     /// The processes of the service, and the others that were examined.
     fn divide(&mut self, extent: &Extent) -> io::Result<(Vec<Examined>, Vec<Examined>)> {
-        let mut listed = BTreeSet::new();
-        for entry in fs::read_dir("/proc")? {
-            let entry = entry?;
-            let pid = entry.file_name().to_str().and_then(|it| it.parse().ok());
-            listed.extend(pid.map(|pid| ProcessKey { pid, ino: entry.ino() }));
+        let mut listed = BTreeSet::from_iter(processes::list()?);
+        if self.containers != extent.containers {
+            self.containers.clone_from(&extent.containers);
+            self.strangers.clear();
         }
         self.strangers.retain(|it| listed.contains(it));
         listed.retain(|it| !self.bystanders.contains(it));
         let mut others = self.examine(&listed);
         let mut own = extract_service(&mut others, extent);
         self.contained = own.iter().filter(|it| it.is_contained).map(|it| it.key).collect();
-        own.retain(|it| {
-            ![extent.guard, extent.reaper].contains(&Some(it.stat.pid))
-                && it.stat.living_thread().is_some()
-        });
+        own.retain(|it| extent.can_write(it));
         Ok((own, others))
     }
 
@@ -176,7 +252,7 @@ impl Census {
         found
     }
 
-    fn examine(&self, listed: &BTreeSet<ProcessKey>) -> Vec<Examined> {
+    fn examine(&self, listed: &BTreeSet<Process>) -> Vec<Examined> {
         let mut namespaces: BTreeMap<_, _> =
             fs::read_link("/proc/self/ns/mnt").into_iter().map(|it| (it, false)).collect();
         let mut has_volume = |pid| match fs::read_link(format!("/proc/{pid}/ns/mnt")) {
@@ -186,15 +262,20 @@ impl Census {
             // The mounts of other users' processes can still be read.
             Err(_) => self.place.is_volume_of(pid),
         };
-        let examine = |key: &ProcessKey| {
-            let is_contained =
-                self.contained.contains(key) || (has_volume(key.pid) && !is_daemon(key.pid));
-            let cgroups = Membership::of(key.pid);
-            Some(Examined { key: *key, stat: ProcessStat::of(key.pid)?, cgroups, is_contained })
+        let examine = |key: &Process| {
+            let pid = key.pid.cast_signed();
+            let is_contained = self.contained.contains(key) || (has_volume(pid) && !is_daemon(pid));
+            let (cgroups, stat) = (Membership::of(pid), ProcessStat::of(pid)?);
+            let is_job = stat.title == Title::Job && self.place.admits_job(pid);
+            Some(Examined { key: *key, stat, cgroups, is_contained, is_job })
         };
         let mut examined: Vec<_> = listed.difference(&self.strangers).filter_map(examine).collect();
-        let known: BTreeSet<_> =
-            examined.iter().map(|it| &it.key).chain(&self.strangers).map(|it| it.pid).collect();
+        let known: BTreeSet<_> = examined
+            .iter()
+            .map(|it| &it.key)
+            .chain(&self.strangers)
+            .map(|it| it.pid.cast_signed())
+            .collect();
         // A parent that has ended meanwhile has left its children to a reaper.
         for orphan in examined.iter_mut().filter(|it| !known.contains(&it.stat.parent)) {
             orphan.stat = ProcessStat::of(orphan.stat.pid).unwrap_or(orphan.stat);

@@ -1,15 +1,18 @@
 //! Where the directory of a service is on its file system. That is the same in every container, unlike its path.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use pickbox_store::folder::MountLine;
+use pickbox_store::folder::{MountLine, bind_sources};
 use pickbox_store::name::RelPath;
 use rustix::fs::{AtFlags, CWD, Statx, StatxFlags, statx};
-use rustix::process::RawPid;
+use rustix::process::{RawPid, geteuid};
 
 /// The directory of a service, which need not exist yet. No mount lies between it and the top of the folder.
 #[derive(Clone, Debug)]
-pub(super) struct DataPlace {
+pub(crate) struct DataPlace {
+    /// Its path on this host.
+    path: PathBuf,
     site: Site,
     /// The device in the status of files. On Btrfs, the tables in `/proc` show another one.
     device: (u32, u32),
@@ -64,8 +67,9 @@ impl Site {
 
 impl DataPlace {
     /// `None` if this process does not see the folder.
-    pub(super) fn find(folder: &Path, directory: &RelPath) -> Option<Self> {
+    pub(crate) fn find(folder: &Path, directory: &RelPath) -> Option<Self> {
         let top = folder.canonicalize().ok()?;
+        let path = top.join(String::from_utf8_lossy(directory.as_bytes()).as_ref());
         let status = statx(CWD, &top, AtFlags::empty(), StatxFlags::MNT_ID).ok()?;
         let table = MountLine::table_of("self");
         // Linux names the mount since 5.8.
@@ -73,17 +77,33 @@ impl DataPlace {
         let mount =
             around.max_by_key(|it| (it.id == status.stx_mnt_id, it.point.as_os_str().len()));
         Some(Self {
-            site: Site::of(
-                &top.join(String::from_utf8_lossy(directory.as_bytes()).as_ref()),
-                mount,
-            ),
+            site: Site::of(&path, mount),
+            path,
             device: (status.stx_dev_major, status.stx_dev_minor),
             overlay: mount.filter(|it| it.kind == b"overlay").map(|it| it.id),
         })
     }
 
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Whether a process stands in the directory, and belongs to root or to an owner of the data. A job of any other
+    /// user could make the pauses fail.
+    pub(super) fn admits_job(&self, pid: RawPid) -> bool {
+        let process = PathBuf::from(format!("/proc/{pid}"));
+        let (Ok(here), Ok(user)) = (process.join("cwd").read_link(), process.metadata()) else {
+            return false;
+        };
+        let mut names = bind_sources(&here).into_iter().chain([here.clone()]);
+        let Some(inside) = names.find(|it| it.starts_with(&self.path)) else { return false };
+        let mut around = inside.ancestors().take_while(|it| it.starts_with(&self.path));
+        [0, geteuid().as_raw()].contains(&user.uid())
+            || around.any(|it| it.metadata().is_ok_and(|it| it.uid() == user.uid()))
+    }
+
     /// Whether the directory or a part of it was mounted for this process to write to.
-    pub(super) fn is_volume_of(&self, pid: RawPid) -> bool {
+    pub(crate) fn is_volume_of(&self, pid: RawPid) -> bool {
         let host = || ["self", "1"].into_iter().flat_map(MountLine::table_of).collect();
         self.site.is_volume_in(&MountLine::table_of(pid), host)
     }

@@ -70,7 +70,7 @@ impl Reach {
     /// Examines the service while it runs.
     pub(super) fn readiness(&mut self) -> Result<Readiness, Obstacle> {
         self.census.review();
-        let run = self.run.lock().clone();
+        let run = self.run.current();
         let processes = self.prepare(&run)?;
         let has_ended = run.has_ended() && processes.is_empty();
         Ok(Readiness {
@@ -81,7 +81,7 @@ impl Reach {
 
     /// Pauses the service while `secure` runs, which returns whether it has succeeded.
     pub(super) fn pause(&mut self, secure: impl FnOnce(Readiness) -> bool) -> PauseResult {
-        let run = self.run.lock().clone();
+        let run = self.run.current();
         let Ok(processes) = self.prepare(&run) else { return PauseResult::default() };
         self.announce(&processes);
         let (start, is_empty) = (clock::now(), processes.is_empty());
@@ -124,7 +124,7 @@ impl Reach {
         let extent = run.extent.clone().unwrap_or_default();
         let processes = self.census.take(&extent)?;
         self.has_found_container |= processes.iter().any(|it| it.is_contained);
-        if extent.has_containers && !self.has_found_container {
+        if extent.has_containers && !self.has_found_container && extent.containers.is_empty() {
             return Err(Obstacle::NoContainer);
         }
         if run.extent.is_some() && processes.is_empty() {

@@ -1,16 +1,13 @@
 //! The cgroups of a unit. Its property `ControlGroup` is empty while it has no process, and a pause cannot wait for
 //! systemd to answer. So the paths are derived from the slices (systemd.slice(5)).
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-
-use pickbox_host::exit::CliError;
 
 use super::definition::Definition;
 use crate::pausing::Membership;
 
-/// The cgroups of a unit and of its parts, as paths in their hierarchy.
-pub(super) fn of_unit(unit: &Definition) -> Result<Vec<PathBuf>, CliError> {
+/// The cgroups of these units, as paths in their hierarchy.
+pub(super) fn of_units<'a>(units: impl Iterator<Item = &'a Definition>) -> Vec<PathBuf> {
     // In a container, systemd may have only a branch of the hierarchy.
     let init = Membership::of(1);
     let top = init
@@ -18,16 +15,7 @@ pub(super) fn of_unit(unit: &Definition) -> Result<Vec<PathBuf>, CliError> {
         .find(|it| it.ends_with("init.scope"))
         .and_then(|it| it.parent())
         .unwrap_or(Path::new("/"));
-    let mut found = paths(top, unit.slice(), unit.id());
-    let (mut seen, mut rest) = (BTreeSet::new(), unit.parts());
-    while let Some(name) = rest.pop() {
-        if !name.starts_with("pickbox-own@") && seen.insert(name.clone()) {
-            let part = Definition::read(&name)?;
-            found.extend(paths(top, part.slice(), part.id()));
-            rest.extend(part.parts());
-        }
-    }
-    Ok(found)
+    units.flat_map(|unit| paths(top, unit.slice(), unit.id())).collect()
 }
 
 /// There are two, because systemd puts `_` before a name that could be a file of the kernel, such as `memory.service`.

@@ -1,13 +1,29 @@
-//! Follows the states of a unit through one start, and decides when it has failed too often.
+//! Follows the states of a unit through one start, and decides when it has ended or failed too often.
 
 use std::time::Duration;
 
+use super::definition::Manner;
 use super::state::UnitState;
 use crate::machine::{Progress, Time};
 
 /// So many automatic restarts within [`PERIOD`] end a turn. With `Restart=`, systemd might go on for ever.
 pub(super) const RESTARTS_MAX: usize = 3;
 pub(super) const PERIOD: Duration = Duration::from_mins(1);
+
+/// The processes that a lingering unit keeps for so long are its daemon. A helper that its command has left ends sooner.
+pub(super) const DAEMON_AGE: Duration = Duration::from_secs(10);
+
+/// What the service expects of a unit.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Duty {
+    pub(super) manner: Manner,
+    /// Whether the admin has named it.
+    pub(super) is_named: bool,
+    /// Whether it has to start.
+    pub(super) is_needed: bool,
+    /// Whether the service has nothing else.
+    pub(super) is_alone: bool,
+}
 
 /// What a unit has done since this host started it.
 #[derive(Debug, Default)]
@@ -20,6 +36,10 @@ pub(super) struct Course {
     restarts: u32,
     /// The times of the restarts within [`PERIOD`].
     recent: Vec<Time>,
+    /// Its latest start, and since when that has been active.
+    invocation: (String, Time),
+    /// Whether that start has had a daemon.
+    had_daemon: bool,
 }
 
 impl Course {
@@ -35,10 +55,46 @@ impl Course {
         self.recent.extend((0..new).take(RESTARTS_MAX).map(|_| now));
         self.failure = state.failure().or(self.failure);
         self.was_active |= state.is_active();
+        if !state.is_steady() || self.invocation.0 != state.invocation() {
+            (self.invocation, self.had_daemon) = ((state.invocation().to_owned(), now), false);
+        }
         self.progress = Progress {
             has_started: state.is_active(),
             crashes: self.progress.crashes.saturating_add(new),
         };
+    }
+
+    /// Whether it could tell anything to know if the unit has a process.
+    pub(super) fn awaits_daemon(&self, manner: Manner, now: Time) -> bool {
+        manner == Manner::InitScript
+            || manner == Manner::Lingering
+                && (self.had_daemon || now < self.invocation.1 + DAEMON_AGE * 2)
+    }
+
+    /// Notes whether an active unit has a process. Returns whether its daemon has died, which systemd does not show.
+    pub(super) fn has_lost_daemon(&mut self, manner: Manner, has_process: bool, now: Time) -> bool {
+        self.had_daemon |= has_process && now >= self.invocation.1 + DAEMON_AGE;
+        !has_process && (self.had_daemon || manner == Manner::InitScript)
+    }
+
+    /// The exit code of the service, if the state of this unit ends it. The start of the service must be over.
+    pub(super) fn end(&self, duty: Duty, state: &UnitState, has_started: bool) -> Option<u8> {
+        if !state.is_down() || state.has_job() {
+            return None;
+        }
+        if let Some(code) = state.failure() {
+            return (duty.is_needed || self.was_active).then_some(code);
+        }
+        let ends = match duty.manner {
+            _ if duty.is_alone => true,
+            Manner::Step => false,
+            _ if duty.is_named => true,
+            Manner::OnDemand => false,
+            Manner::Foreground => self.was_active && !state.has_finished(),
+            // One that was never active was skipped, by a condition of its own.
+            Manner::Daemon | Manner::InitScript | Manner::Lingering => self.was_active,
+        };
+        ends.then_some((!has_started && !self.was_active).into())
     }
 
     pub(super) fn keeps_failing(&self) -> bool {
@@ -60,6 +116,41 @@ mod tests {
     const WAITING: &str =
         "SubState=auto-restart\nResult=exit-code\nExecMainCode=1\nExecMainStatus=7";
     const RUNNING: &str = "ActiveState=active\nResult=success";
+
+    #[test]
+    fn a_part_ends_the_service_only_if_it_dies_or_cannot_start() {
+        const FAILED: &str = "ActiveState=failed\nResult=signal\nExecMainCode=2\nExecMainStatus=9";
+        const FINISHED: &str = "ActiveState=inactive\nExecMainCode=1\nExecMainStatus=0";
+        for (manner, is_needed, was_active, last, end) in [
+            (Manner::Daemon, false, true, FAILED, Some(137)),
+            (Manner::Daemon, true, false, FAILED, Some(137)),
+            (Manner::Daemon, false, false, FAILED, None),
+            (Manner::Daemon, true, true, FINISHED, Some(0)),
+            (Manner::Daemon, true, false, "ActiveState=inactive", None),
+            (Manner::Daemon, true, true, "ActiveState=inactive\nJob=7", None),
+            (Manner::Foreground, true, true, FINISHED, None),
+            (Manner::Foreground, true, true, "ActiveState=inactive\nExecMainCode=2", Some(0)),
+            (Manner::OnDemand, true, true, FINISHED, None),
+            (Manner::Step, true, false, FINISHED, None),
+        ] {
+            let duty = Duty { manner, is_named: false, is_needed, is_alone: false };
+            let course = Course { was_active, ..Course::default() };
+            assert_eq!(course.end(duty, &state(last, 0), true), end, "{duty:?} {last}");
+        }
+    }
+
+    #[test]
+    fn a_lingering_unit_dies_with_its_daemon_but_not_with_a_helper() {
+        for (lived, has_died) in [(DAEMON_AGE / 2, false), (DAEMON_AGE, true)] {
+            let mut course = Course::default();
+            course.note(&state("ActiveState=active\nInvocationID=a", 0), Time::ZERO);
+            assert!(!course.has_lost_daemon(Manner::Lingering, true, lived));
+            assert_eq!(course.has_lost_daemon(Manner::Lingering, false, lived), has_died);
+            course.note(&state("ActiveState=active\nInvocationID=b", 0), lived);
+            assert!(!course.has_lost_daemon(Manner::Lingering, false, lived));
+            assert!(course.has_lost_daemon(Manner::InitScript, false, lived));
+        }
+    }
 
     proptest! {
         #[test]

@@ -4,15 +4,18 @@ use std::ffi::OsStr;
 use std::time::Duration;
 
 use nix::unistd::{Group, User};
+use pickbox_host::Host;
 use pickbox_host::exit::CliError;
-use pickbox_host::systemd::UnitProperties;
+use pickbox_host::systemd::{STANDBY_DROP_IN, UnitProperties};
 use pickbox_host::text::duration;
 use pickbox_store::services::HostTrouble;
 
+use crate::engines;
 use crate::service::{STOP_TIMEOUT, is_installed};
 
-const PROPERTIES: &str = "Id,LoadState,Wants,Requires,BindsTo,TriggeredBy,ExecStart,ExecStop,ExecStopPost,\
-                          TimeoutStopUSec,User,Group,DynamicUser,Slice,ConsistsOf";
+const PROPERTIES: &str = "LoadState,Wants,Requires,BindsTo,Requisite,After,TriggeredBy,Triggers,ConsistsOf,RequiredBy,\
+                          BoundBy,RequisiteOf,ExecStart,ExecStop,ExecStopPost,TimeoutStopUSec,User,Group,DynamicUser,\
+                          Slice,Type,RemainAfterExit,UnitFileState,ActiveState,FragmentPath,DropInPaths";
 /// With one of these, the unit finds its program where this process cannot look.
 const OWN_VIEW: &str = "RootDirectory,RootImage,BindPaths,BindReadOnlyPaths,MountImages,ExtensionImages,\
                         ExtensionDirectories,ExecSearchPath";
@@ -21,13 +24,30 @@ const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sb
 /// The stop timeout of a unit that has none. A shutdown is forced after 30 minutes, and the last flush must fit in.
 const INSTEAD_OF_INFINITY: Duration = Duration::from_mins(20);
 
+/// What it means when a unit, or its last process, ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Manner {
+    /// It runs until it is stopped.
+    Daemon,
+    /// It has one main process, which may be a helper that finishes.
+    Foreground,
+    /// A socket starts it again when it is needed.
+    OnDemand,
+    /// It does its work and ends.
+    Step,
+    /// It stays active when its daemon has died.
+    InitScript,
+    /// It stays active, and need not have a process.
+    Lingering,
+}
+
 /// The settings of a unit.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Definition(UnitProperties);
 
 impl Definition {
-    pub(super) fn read(unit: &str) -> Result<Self, CliError> {
-        UnitProperties::read(unit, &format!("{PROPERTIES},{OWN_VIEW}")).map(Self)
+    pub(super) fn read_all(host: &Host<'_>, units: &[String]) -> Result<Vec<Self>, CliError> {
+        Ok(host.units(units, &format!("{PROPERTIES},{OWN_VIEW}"))?.into_iter().map(Self).collect())
     }
 
     /// The name by which other units refer to it, even if it was read by an alias.
@@ -40,14 +60,74 @@ impl Definition {
         self.0.get("Slice")
     }
 
-    /// The units that name it in `PartOf=`, and so stop with it.
-    pub(super) fn parts(&self) -> Vec<String> {
-        self.0.list("ConsistsOf")
+    /// Its name without its kind.
+    pub(super) fn stem(&self) -> &str {
+        self.id().rsplit_once('.').map_or("", |(stem, _)| stem)
     }
 
-    /// The loaded units that can start it.
-    pub(super) fn triggers(&self) -> Vec<String> {
-        self.0.list("TriggeredBy")
+    /// Its kind, such as `service`.
+    pub(super) fn kind(&self) -> &str {
+        self.id().rsplit_once('.').map_or("", |(_, kind)| kind)
+    }
+
+    /// The units or files that a property names.
+    pub(super) fn list(&self, property: &str) -> Vec<String> {
+        self.0.list(property)
+    }
+
+    pub(super) fn is_loaded(&self) -> bool {
+        self.0.get("LoadState") == "loaded"
+    }
+
+    pub(super) fn is_enabled(&self) -> bool {
+        self.0.get("UnitFileState") == "enabled"
+    }
+
+    pub(super) fn is_active(&self) -> bool {
+        self.0.get("ActiveState") == "active"
+    }
+
+    fn has_trigger(&self, kind: &str) -> bool {
+        self.list("TriggeredBy").iter().any(|it| it.rsplit('.').next() == Some(kind))
+    }
+
+    pub(super) fn has_timer(&self) -> bool {
+        self.has_trigger("timer")
+    }
+
+    /// Whether a timer or a path starts it.
+    pub(super) fn is_timed(&self) -> bool {
+        self.has_timer() || self.has_trigger("path")
+    }
+
+    /// How it runs.
+    pub(super) fn manner(&self) -> Manner {
+        match (self.0.get("Type"), self.0.get("RemainAfterExit") == "yes") {
+            ("oneshot", false) => Manner::Step,
+            ("forking", true) => Manner::InitScript,
+            (_, true) => Manner::Lingering,
+            _ if self.has_trigger("socket") => Manner::OnDemand,
+            ("simple" | "exec", _) => Manner::Foreground,
+            _ => Manner::Daemon,
+        }
+    }
+
+    /// Whether it is meant to end when its work is done.
+    pub(super) fn ends_by_itself(&self) -> bool {
+        self.manner() == Manner::Step || self.manner() == Manner::Foreground && !self.is_enabled()
+    }
+
+    /// Whether it runs the client of a container engine, or depends on an engine.
+    pub(super) fn runs_engine(&self) -> bool {
+        let names = ["ExecStart", "Requires", "Wants", "BindsTo"];
+        names.iter().flat_map(|it| self.0.all(it)).any(engines::is_named_in)
+    }
+
+    /// The text of its files.
+    pub(super) fn text(&self, host: &Host<'_>) -> String {
+        let files = [self.list("FragmentPath"), self.list("DropInPaths")].concat();
+        let own = files.iter().filter(|it| !it.ends_with(STANDBY_DROP_IN));
+        own.map(|it| host.text(it) + "\n").collect()
     }
 
     /// Whether its start also starts that unit.
@@ -69,7 +149,7 @@ impl Definition {
 
     /// What the host lacks now.
     pub(super) fn lack(&self) -> Option<HostTrouble> {
-        if self.0.get("LoadState") != "loaded" {
+        if !self.is_loaded() {
             Some(HostTrouble::NoUnit)
         } else if self.lacks_program() {
             Some(HostTrouble::NoProgram)

@@ -1,13 +1,16 @@
-//! Makes systemd refuse a unit and its sockets, except while this host is the writer.
+//! Makes systemd refuse the units of a service, except while this host is the writer.
 //!
 //! The refusal is a condition, so a start is skipped and a package's `systemctl restart` does not fail. The rule is
-//! "this host is the writer, or the unit has no supervisor". It cannot be written with `|`, because systemd would merge
+//! "this host is the writer, or the unit has no supervisor". It cannot always be written with `|`, because systemd merges
 //! that with the unit's own triggering conditions (systemd.unit(5)). So there are two drop-in files:
 //!
 //! - The one in `/etc` refuses while `pickbox-own@` is enabled. It covers a boot, until the supervisor runs.
 //! - The one in `/run` replaces it, and refuses while a symlink in the directory `standby` leads somewhere. One leads to
 //!   the enabled `pickbox-own@`, and one to the living supervisor. The writer renames that directory, so a takeover
 //!   needs no `daemon-reload`.
+//!
+//! A supervisor of 0.5.0 writes the second file for fewer units. So the first one of the other units lets the writer
+//! pass too, where that is possible.
 //!
 //! A supervisor of 0.4.0 cannot open the gate. So while the cluster can go back to that version, only the living
 //! supervisor closes it.
@@ -19,16 +22,24 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirBuilderExt, symlink};
 use std::path::{Path, PathBuf};
 
+use pickbox_host::Host;
 use pickbox_host::exit::CliError;
-use pickbox_host::files::{self, Directory, PUBLIC_DIRECTORY};
-use pickbox_host::systemd::{STANDBY_DROP_IN, systemctl};
+use pickbox_host::files::{self, PRIVATE_FILE};
+use pickbox_host::systemd::{OFF_SWITCH, STANDBY_DROP_IN};
 use pickbox_host::text::output::say;
 use pickbox_raft::terminal::shell_path;
 
-use super::sockets::Sockets;
+use super::definition::Definition;
+use super::members::{Member, Members, Role};
 
 /// It has a directory for each unit. With a dash, it would be that of a daemon named `own`.
 const GATES: &str = "/run/pickbox.own";
+/// The directory for the drop-in files that last.
+const LASTING: &str = "/etc/systemd/system";
+/// Unlike `/run/systemd/system`, this directory takes precedence over that one.
+const LIVE: &str = "/run/systemd/system.control";
+/// The start of each drop-in file. The name of its supervisor follows.
+const HEAD: &str = "# Written by `pickbox own`: only the writer runs this unit. To end that: systemctl disable --now ";
 /// The name of the directory with the symlinks while the gate is closed.
 const CLOSED: &str = "standby";
 /// Its name while the gate is open.
@@ -108,42 +119,70 @@ impl Gate {
         Ok(())
     }
 
-    /// Gives the unit and its sockets their conditions.
-    pub(super) fn install(&mut self, sockets: &Sockets, span: GateSpan) -> Result<(), CliError> {
+    /// Gives the members their conditions.
+    pub(super) fn install(&mut self, members: &Members, span: GateSpan) -> Result<(), CliError> {
+        let host = Host::real();
         let links = if span == GateSpan::Lasting { &LINKS[..] } else { &[ALIVE] };
-        let obstacles: Vec<_> = links.iter().map(|name| self.at(CLOSED).join(name)).collect();
-        let text = drop_in_text(&self.unit, &obstacles);
-        self.covered.extend(sockets.all.iter().chain([&self.unit]).cloned());
-        for path in self.covered.iter().map(|it| live_drop_in(it)).filter(|it| !has_text(it, &text))
-        {
-            let _ = fs::remove_file(self.at(LOADED));
-            write(&path, &text, 0o644)
-                .map_err(CliError::local(format!("Cannot write {}", path.display())))?;
+        let obstacles = links.iter().map(|name| self.at(CLOSED).join(name));
+        let conditions: Vec<_> = obstacles.map(|it| format!("!{}", it.display())).collect();
+        let text = drop_in_text(&self.unit, &conditions);
+        let gated: BTreeSet<_> =
+            members.units(Member::is_gated).into_iter().map(Into::into).collect();
+        for unit in gated.difference(&self.covered) {
+            self.remove_off_switches(&host, unit);
+        }
+        let former: Vec<_> = covered_by(&host, &self.unit).difference(&gated).cloned().collect();
+        self.covered = gated;
+        for (unit, found) in former.iter().zip(host.units(&former, "PartOf,Triggers")?) {
+            // systemd forgets a part that is neither enabled nor active, but the admin could still start it.
+            if found.get("PartOf").is_empty() && found.get("Triggers").is_empty() {
+                let _ = fs::remove_file(self.at(LOADED));
+                remove_drop_in(&boot_drop_in(unit));
+                remove_drop_in(&live_drop_in(unit));
+            } else {
+                self.covered.insert(unit.clone());
+            }
+        }
+        for path in self.covered.iter().map(|it| live_drop_in(it)) {
+            if !has_text(&host, &path, &text) {
+                let _ = fs::remove_file(self.at(LOADED));
+                host.write_file(&path, &text)?;
+            }
         }
         if span == GateSpan::Process {
             // Version 0.5.0 wrote them at any level.
             self.covered.iter().for_each(|it| remove_drop_in(&boot_drop_in(it)));
         } else if self.covers_boot
-            && let Err(error) = cover_boot(&self.unit, &sockets.used)
+            && let Err(error) = cover_boot(&host, &self.unit, members)
         {
             self.covers_boot = false;
             say(format_args!(
-                "pickbox: cannot write a drop-in file in /etc/systemd/system: {error}. Keep {} and its sockets \
-                 disabled, or they run for a moment at each boot.",
+                "pickbox: {error}. Keep the units of {} disabled, or they run for a moment at each boot.",
                 self.unit
             ));
         }
         if !self.at(LOADED).exists() {
-            systemctl(&["daemon-reload"])?;
+            host.systemctl(&["daemon-reload"])?;
             File::create(self.at(LOADED))
                 .map_err(CliError::local(format!("Cannot write in {GATES}")))?;
         }
         Ok(())
     }
 
+    /// The unit may have been a part of a service that was removed from this host.
+    fn remove_off_switches(&self, host: &Host<'_>, unit: &str) {
+        let directory = boot_drop_in(unit).with_file_name("");
+        for name in
+            host.names(&directory.to_string_lossy()).iter().filter(|it| it.starts_with(OFF_SWITCH))
+        {
+            let _ = fs::remove_file(self.at(LOADED));
+            remove_drop_in(&directory.join(name));
+        }
+    }
+
     /// Lets the units start.
     pub(super) fn open(&self, kill_script: &str) -> io::Result<()> {
-        write(&self.at(KILL_SCRIPT), kill_script, 0o600)?;
+        files::replace(&self.at(KILL_SCRIPT), kill_script.as_bytes(), PRIVATE_FILE)?;
         fs::rename(self.at(CLOSED), self.at(OPEN))
     }
 
@@ -168,7 +207,7 @@ impl Drop for Gate {
         for path in self.covered.iter().flat_map(|it| [boot_drop_in(it), live_drop_in(it)]) {
             remove_drop_in(&path);
         }
-        let _ = systemctl(&["daemon-reload"]);
+        let _ = Host::real().systemctl(&["daemon-reload"]);
     }
 }
 
@@ -177,20 +216,76 @@ fn remove_drop_in(path: &Path) {
     let _ = path.parent().map(fs::remove_dir);
 }
 
-/// Writes the drop-in files that last.
-pub(super) fn cover_boot(unit: &str, sockets: &BTreeSet<String>) -> io::Result<()> {
-    let text = drop_in_text(unit, &[enablement_of(unit)]);
-    let paths = sockets.iter().map(String::as_str).chain([unit]).map(boot_drop_in);
-    paths.filter(|it| !has_text(it, &text)).try_for_each(|it| write(&it, &text, 0o644))
+/// The units that have a drop-in file of the service with the unit `own`.
+fn covered_by(host: &Host<'_>, own: &str) -> BTreeSet<String> {
+    let head = drop_in_text(own, &[]);
+    let is_own = |path: PathBuf| host.text(&path.to_string_lossy()).starts_with(&head);
+    let mut units = covered_units(host);
+    units.retain(|it| is_own(boot_drop_in(it)) || is_own(live_drop_in(it)));
+    units
 }
 
-fn drop_in_text(unit: &str, obstacles: &[PathBuf]) -> String {
-    let head = format!(
-        "# Written by `pickbox own`: only the writer runs this unit. To end that: systemctl disable --now {}\n[Unit]\n",
-        supervisor_of(unit)
-    );
-    let conditions = obstacles.iter().map(|it| format!("ConditionPathExists=!{}\n", it.display()));
+/// The units that have a drop-in file of any service.
+pub(super) fn covered_units(host: &Host<'_>) -> BTreeSet<String> {
+    let names = [LASTING, LIVE].into_iter().flat_map(|it| host.names(it));
+    let units = names.filter_map(|it| it.strip_suffix(".d").map(str::to_owned));
+    units.filter(|it| host.has(&boot_drop_in(it)) || host.has(&live_drop_in(it))).collect()
+}
+
+/// Deletes all drop-in files of the service with the unit `own`. Its supervisor must not run.
+///
+/// # Errors
+/// If one cannot be deleted.
+pub fn uncover(host: &Host<'_>, own: &str) -> Result<(), CliError> {
+    for path in covered_by(host, own).iter().flat_map(|it| [boot_drop_in(it), live_drop_in(it)]) {
+        host.remove_file(&path)?;
+        // It stays if it has other files.
+        let _ = files::remove_directory(&host.at(path.parent().unwrap_or(&path)));
+    }
+    Ok(())
+}
+
+/// Writes the drop-in files that last, for the service with the unit `own`.
+///
+/// # Errors
+/// If one cannot be written.
+pub fn cover_boot(host: &Host<'_>, own: &str, members: &Members) -> Result<(), CliError> {
+    let unsupervised = format!("!{}", enablement_of(own).display());
+    let open = directory_of(own).join(OPEN);
+    for member in members.all.iter().filter(|it| it.is_gated()) {
+        let conditions = match member.role {
+            Role::Trigger if !member.is_used => continue,
+            _ if member.unit == own || has_alternatives(&member.definition.text(host)) => {
+                vec![unsupervised.clone()]
+            }
+            _ => vec![format!("|{unsupervised}"), format!("|{}", open.display())],
+        };
+        let (path, text) = (boot_drop_in(&member.unit), drop_in_text(own, &conditions));
+        if !has_text(host, &path, &text) {
+            host.write_file(&path, &text)?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether the files of a unit have triggering conditions.
+fn has_alternatives(text: &str) -> bool {
+    let mut settings = text.lines().filter_map(|line| line.trim_start().split_once('='));
+    settings.any(|(key, value)| key.starts_with("Condition") && value.trim_start().starts_with('|'))
+}
+
+pub(super) fn drop_in_text(unit: &str, conditions: &[String]) -> String {
+    let head = format!("{HEAD}{}\n[Unit]\n", supervisor_of(unit));
+    let conditions = conditions.iter().map(|it| format!("ConditionPathExists={it}\n"));
     [head].into_iter().chain(conditions).collect()
+}
+
+/// The unit after which the service is named whose gate covers this unit.
+pub(super) fn keeper_of(host: &Host<'_>, unit: &Definition) -> Option<String> {
+    let path = unit.list("DropInPaths").into_iter().find(|it| it.ends_with(STANDBY_DROP_IN))?;
+    let text = host.text(&path);
+    let keeper = text.lines().next()?.strip_prefix(HEAD)?.strip_prefix("pickbox-own@")?;
+    (path.starts_with("/run") || host.has(&enablement_of(keeper))).then(|| keeper.to_owned())
 }
 
 /// Closes the gate of a unit, if it has one that is open.
@@ -209,19 +304,23 @@ pub(super) fn thaw_script(unit: &str) -> PathBuf {
     directory_of(unit).join("thaw")
 }
 
+/// The file with the [roster](super::Roster) of a turn.
+pub(super) fn roster_of(unit: &str) -> PathBuf {
+    directory_of(unit).join("roster")
+}
+
 /// The instance of `pickbox-own@` for a unit.
 pub(super) fn supervisor_of(unit: &str) -> String {
     format!("pickbox-own@{unit}")
 }
 
-/// The drop-in file that lasts. A socket has one only if it is in use.
+/// The drop-in file that lasts. A socket or a path has one only if it is in use.
 pub(super) fn boot_drop_in(unit: &str) -> PathBuf {
-    format!("/etc/systemd/system/{unit}.d/{STANDBY_DROP_IN}").into()
+    format!("{LASTING}/{unit}.d/{STANDBY_DROP_IN}").into()
 }
 
-/// Unlike `/run/systemd/system`, this directory takes precedence over `/etc/systemd/system`.
 fn live_drop_in(unit: &str) -> PathBuf {
-    format!("/run/systemd/system.control/{unit}.d/{STANDBY_DROP_IN}").into()
+    format!("{LIVE}/{unit}.d/{STANDBY_DROP_IN}").into()
 }
 
 /// The symlink that `systemctl enable` makes. It leads nowhere once Pickbox is removed.
@@ -233,12 +332,6 @@ fn directory_of(unit: &str) -> PathBuf {
     Path::new(GATES).join(unit)
 }
 
-fn has_text(path: &Path, text: &str) -> bool {
-    fs::read_to_string(path).is_ok_and(|it| it == text)
-}
-
-/// Writes a file in one step, and durably.
-fn write(path: &Path, text: &str, mode: u32) -> io::Result<()> {
-    Directory::create_all(&path.with_file_name(""), PUBLIC_DIRECTORY)?;
-    files::replace(path, text.as_bytes(), mode)
+fn has_text(host: &Host<'_>, path: &Path, text: &str) -> bool {
+    host.text(&path.to_string_lossy()) == text
 }

@@ -1,40 +1,56 @@
-//! The runner: the process that stands for a unit. It starts the unit, stops it on SIGTERM, and exits when it is down.
+//! The runner: the process that stands for the units of a service. It starts them, stops them on SIGTERM, and exits
+//! when nothing is left of them.
 //!
-//! So the supervisor treats a unit like any command, and never waits for systemd while it keeps the deadline of a lock.
+//! So the supervisor treats them like any command, and never waits for systemd while it keeps the deadline of a lock.
 
 use std::ffi::OsString;
 use std::io::{self, PipeReader, Read};
 use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
 use std::process::{Child, Command, ExitCode};
 use std::time::Duration;
 
 use pickbox_host::exit::CliError;
-use pickbox_host::systemd::{systemctl, systemctl_command};
 use pickbox_host::text::output::say;
+use pickbox_host::{Host, program};
 use pickbox_raft::clock;
 use rustix::process::{Pid, Signal, getppid, kill_process};
+use serde::{Deserialize, Serialize};
 
-use super::course::{Course, PERIOD, RESTARTS_MAX};
-use super::gate;
+use super::members::{Member, Members, Role};
+use super::roster::Roster;
 use super::state::{PAUSE_MAX, PAUSE_MIN, UnitState, stop_within};
+use super::watch::Watch;
+use super::{gate, stamps};
+use crate::engines::Container;
 use crate::machine::Progress;
+use crate::processes::ProcessStat;
 use crate::signals::SignalInbox;
 use crate::stop_order::is_being_stopped;
 
-/// The first argument of the process. The unit and its sockets follow.
+/// The first argument of the process. Its fields follow as JSON.
 const ARGUMENT: &str = "--run-unit";
 /// Its name in lists of processes.
 const NAME: &str = "pickbox-unit";
-/// The longest pause between two readings of an active unit. The end of its main process is noticed sooner.
+/// The longest pause between two readings of an active service. The end of a main process is noticed sooner.
 const ACTIVE_PAUSE_MAX: Duration = Duration::from_secs(2);
+/// The time between SIGTERM and SIGKILL for the jobs and containers that outlast the units.
+const LEFTOVER_GRACE: Duration = Duration::from_secs(30);
 /// The exit code for a unit that systemd had to kill.
 const KILLED: u8 = 137;
 
-/// A unit below a runner.
-#[derive(Debug)]
-pub struct UnitRunner<'a> {
-    pub(super) unit: &'a str,
-    pub(super) sockets: Vec<&'a str>,
+/// A service below a runner.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct UnitRunner {
+    /// The unit with the name of the service.
+    pub(super) own: String,
+    pub(super) named: Vec<String>,
+    /// The sockets and paths to start. A standby has stopped them, so the runner could not tell.
+    pub(super) triggers: Vec<String>,
+    pub(super) containers: Vec<String>,
+    pub(super) roster: Roster,
+    /// Where to keep the roster, if this process may.
+    pub(super) roster_path: Option<PathBuf>,
 }
 
 /// The supervisor's end of the runner's output.
@@ -64,112 +80,163 @@ impl ProgressFeed {
     }
 }
 
-impl<'a> UnitRunner<'a> {
+impl UnitRunner {
     /// What starts the runner.
     pub(super) fn command(&self) -> io::Result<(Command, ProgressFeed)> {
         let (pipe, output) = io::pipe()?;
         rustix::io::ioctl_fionbio(&pipe, true)?;
         let mut command = Command::new("/proc/self/exe");
-        command.arg0(NAME).args([ARGUMENT, self.unit]).args(&self.sockets).stdout(output);
+        command.arg0(NAME).args([ARGUMENT, &serde_json::to_string(self)?]).stdout(output);
         Ok((command, ProgressFeed { pipe, latest: Progress::default() }))
     }
 
     /// The runner that this process was started as, if it was.
     #[must_use]
-    pub fn asked_for(words: &'a [OsString]) -> Option<Self> {
-        let words: Vec<_> = words.iter().map(|it| it.to_str()).collect::<Option<_>>()?;
-        let [ARGUMENT, unit, sockets @ ..] = words.as_slice() else { return None };
-        Some(Self { unit, sockets: sockets.to_vec() })
+    pub fn asked_for(words: &[OsString]) -> Option<Self> {
+        let [first, fields] = words else { return None };
+        serde_json::from_slice(fields.as_encoded_bytes()).ok().filter(|_| first == ARGUMENT)
     }
 
-    /// Runs the unit, and returns its exit code.
+    /// Runs the service, and returns its exit code.
     ///
     /// # Errors
-    /// If `systemctl` cannot be run.
+    /// If `systemctl` cannot be run, or a process cannot be ended.
     pub fn serve(&self) -> Result<ExitCode, CliError> {
-        let supervisor = getppid();
+        let (host, supervisor) = (Host::real(), getppid());
         // Each `systemctl` inherits the mask, so the signals for the group do not end it.
         let signals = SignalInbox::open().and_then(|it| SignalInbox::block().map(|()| it));
         let mut signals = signals.map_err(CliError::local("Cannot receive signals"))?;
-        let units = [self.sockets.as_slice(), &[self.unit]].concat();
-        // A failure from an earlier turn would count towards the limit of starts.
-        let _ = systemctl(&[&["reset-failed", "--"], units.as_slice()].concat());
-        let course = Course::after(&UnitState::read(self.unit).unwrap_or_default());
-        let start =
-            systemctl_command().args(["start", "--"]).args(&units).stdout(io::stderr()).spawn();
-        let mut start = start.map_err(CliError::local("Cannot run systemctl"))?;
-        let own_end = self.follow(course, &mut start, &mut signals);
-        gate::close(self.unit);
-        let _ = start.kill().and_then(|()| start.wait());
+        let members = Members::find(&host, &self.own, &self.named)?;
+        let mut units: Vec<_> = self.triggers.iter().map(String::as_str).collect();
+        units.extend(members.units(|it| it.is_used && it.role != Role::Trigger));
+        let mut start = None;
+        if !units.is_empty() {
+            // A failure from an earlier turn would count towards the limit of starts.
+            let _ = host.systemctl(&[&["reset-failed", "--"], &*members.stop_order()].concat());
+        }
+        let mut watch = Watch::new(&host, members.clone(), &self.containers, self.roster.clone());
+        if !units.is_empty() {
+            let mut command = program("systemctl");
+            command.args(["start", "--"]).args(&units).stdout(io::stderr());
+            start = Some(command.spawn().map_err(CliError::local("Cannot run systemctl"))?);
+        }
+        let own_end = self.follow(&host, &mut watch, start.as_mut(), &mut signals);
+        gate::close(&self.own);
+        let _ = start.map(|mut it| it.kill().and_then(|()| it.wait()));
         if own_end.is_some() {
             anticipate_stop(supervisor);
         }
-        // The supervisor keeps the time.
-        stop_within(&units, Duration::MAX)?;
-        Ok(own_end.unwrap_or_else(|| self.code_of_stop()).into())
+        self.stop(&host, &watch)?;
+        Ok(own_end.unwrap_or_else(|| code_of_stop(&host, &watch.members)).into())
     }
 
-    /// Returns the exit code when the unit has ended or keeps failing, and `None` after a signal.
+    /// Returns the exit code when the service has ended or keeps failing, and `None` after a signal.
     fn follow(
         &self,
-        mut course: Course,
-        start: &mut Child,
+        host: &Host<'_>,
+        watch: &mut Watch<'_>,
+        mut start: Option<&mut Child>,
         signals: &mut SignalInbox,
     ) -> Option<u8> {
-        let (unit, origin) = (self.unit, clock::now());
-        let (mut last, mut pause) = (UnitState::default(), PAUSE_MIN);
+        let (mut pause, mut known, mut written) = (PAUSE_MIN, Some(stamps()), self.roster.clone());
+        let mut has_run = false;
         loop {
-            rest(pause, &last, signals);
+            rest(pause, watch, signals);
             if signals.has_seen_fatal() {
                 return None;
             }
-            // Until the client has ended, the start may not have reached systemd.
-            let started = start.try_wait().ok().flatten();
-            let Ok(state) = UnitState::read(unit) else { continue };
-            course.note(&state, clock::now().duration_since(origin));
-            ProgressFeed::send(course.progress);
-            if course.keeps_failing() {
-                say(format_args!(
-                    "pickbox: {unit} needed {RESTARTS_MAX} restarts within {} s, so another host gets it.",
-                    PERIOD.as_secs()
-                ));
-                return Some(course.failure.unwrap_or(1));
-            }
-            if let Some(started) = started
-                && state.is_down()
-                && !state.has_job()
+            let now = Some(stamps());
+            if now != known
+                && let Ok(members) = Members::find(host, &self.own, &self.named)
             {
-                say(format_args!(
-                    "pickbox: {unit} has ended. `systemctl status {unit}` shows why."
-                ));
-                let has_run = started.success() || course.was_active;
-                return Some(state.failure().unwrap_or((!has_run).into()));
+                watch.set_members(members);
+                known = now;
             }
-            let longest = if state.is_active() { ACTIVE_PAUSE_MAX } else { PAUSE_MAX };
-            pause = if state == last { (pause * 2).min(longest) } else { PAUSE_MIN };
-            last = state;
+            // Until the client has ended, the start may not have reached systemd.
+            let started = match &mut start {
+                Some(client) => client.try_wait().ok().flatten().map(|it| it.success()),
+                None => Some(true),
+            };
+            let last = watch.states.clone();
+            let Ok(end) = watch.look(started) else { continue };
+            if last.iter().zip(&watch.states).any(|(old, new)| old.followers() != new.followers()) {
+                known = None;
+            }
+            if let Some(path) = &self.roster_path
+                && watch.roster != written
+                && watch.roster.write(path).is_ok()
+            {
+                written = watch.roster.clone();
+            }
+            ProgressFeed::send(watch.progress);
+            if let Some(end) = end {
+                say(format_args!("pickbox: {}.", end.why.trim_end_matches('.')));
+                return Some(end.code);
+            }
+            if watch.progress.has_started && !std::mem::replace(&mut has_run, true) {
+                revive_dependents(host, &watch.members);
+            }
+            let longest = if watch.is_starting() { PAUSE_MAX } else { ACTIVE_PAUSE_MAX };
+            pause = if watch.states == last { (pause * 2).min(longest) } else { PAUSE_MIN };
         }
     }
 
-    fn code_of_stop(&self) -> u8 {
-        if !UnitState::read(self.unit).is_ok_and(|it| it.has_timed_out()) {
-            return 0;
+    /// Ends all of the service. The supervisor keeps the time.
+    fn stop(&self, host: &Host<'_>, watch: &Watch<'_>) -> Result<(), CliError> {
+        let mut units: Vec<_> = self.triggers.iter().map(String::as_str).collect();
+        units.extend(watch.members.stop_order());
+        stop_within(host, &units, Duration::MAX)?;
+        for container in self.containers.iter().filter_map(|it| Container::named(host, it)) {
+            // If this fails, its processes are ended below.
+            let _ = container.stop(host);
         }
-        say(format_args!(
-            "pickbox: systemd has killed {}, because it timed out. If it needs longer to stop, raise its \
-             TimeoutStopSec=, and restart `pickbox own`.",
-            self.unit
-        ));
-        KILLED
+        let (extent, place) = (watch.roster.extent(), watch.roster.data_place());
+        // A supervisor without root may not signal what a unit leaves behind.
+        let spared = ProcessStat::refuses_signals;
+        if extent.end_processes(place.as_ref(), |waited| waited < LEFTOVER_GRACE, spared) {
+            return Ok(());
+        }
+        Err(CliError::Cluster("A process of the service cannot be killed.".to_owned()))
     }
 }
 
-/// Waits for `pause`, a signal, or the end of the main process.
-fn rest(pause: Duration, state: &UnitState, signals: &mut SignalInbox) {
+/// Starts the enabled units that require the service, and could not run without it.
+fn revive_dependents(host: &Host<'_>, members: &Members) {
+    let names = Vec::from_iter(&members.dependents);
+    for unit in
+        host.units(&names, "UnitFileState,ActiveState,BindsTo,Requisite").unwrap_or_default()
+    {
+        let is_bound = !unit.get("BindsTo").is_empty() || !unit.get("Requisite").is_empty();
+        let was_refused = match unit.get("ActiveState") {
+            "failed" => true,
+            state => state == "inactive" && is_bound,
+        };
+        if was_refused && unit.get("UnitFileState") == "enabled" {
+            let _ = host.systemctl(&["reset-failed", "--", unit.get("Id")]);
+            let _ = host.systemctl(&["start", "--no-block", "--", unit.get("Id")]);
+        }
+    }
+}
+
+fn code_of_stop(host: &Host<'_>, members: &Members) -> u8 {
+    let units = members.units(Member::is_watched);
+    let states = UnitState::read_all(host, &units).unwrap_or_default();
+    let Some((unit, _)) = units.iter().zip(states).find(|(_, it)| it.has_timed_out()) else {
+        return 0;
+    };
+    say(format_args!(
+        "pickbox: systemd has killed {unit}, because it timed out. If it needs longer to stop, raise its \
+         TimeoutStopSec=, and restart `pickbox own`."
+    ));
+    KILLED
+}
+
+/// Waits for `pause`, a signal, or the end of a process.
+fn rest(pause: Duration, watch: &Watch<'_>, signals: &mut SignalInbox) {
     let until = clock::now() + pause;
     loop {
         signals.receive(PAUSE_MIN);
-        if signals.has_seen_fatal() || state.is_outdated() || clock::now() >= until {
+        if signals.has_seen_fatal() || watch.is_outdated() || clock::now() >= until {
             return;
         }
     }

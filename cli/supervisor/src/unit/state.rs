@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
+use pickbox_host::Host;
 use pickbox_host::exit::CliError;
-use pickbox_host::systemd::{UnitProperties, systemctl};
+use pickbox_host::systemd::UnitProperties;
 use pickbox_raft::clock;
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 
-const PROPERTIES: &str =
-    "ActiveState,SubState,Job,MainPID,NRestarts,Result,ExecMainCode,ExecMainStatus";
+const PROPERTIES: &str = "ActiveState,SubState,Job,MainPID,NRestarts,Result,ExecMainCode,ExecMainStatus,InvocationID,RequiredBy,BoundBy,ConsistsOf";
 /// The shortest pause between two readings.
 pub(super) const PAUSE_MIN: Duration = Duration::from_millis(40);
 /// The longest one while a unit starts or stops.
@@ -23,8 +23,28 @@ const QUEUED_MAX: Duration = Duration::from_secs(30);
 pub(super) struct UnitState(pub(super) UnitProperties);
 
 impl UnitState {
-    pub(super) fn read(unit: &str) -> Result<Self, CliError> {
-        UnitProperties::read(unit, PROPERTIES).map(Self)
+    pub(super) fn read_all(host: &Host<'_>, units: &[&str]) -> Result<Vec<Self>, CliError> {
+        Ok(host.units(units, PROPERTIES)?.into_iter().map(Self).collect())
+    }
+
+    /// It changes with each start.
+    pub(super) fn invocation(&self) -> &str {
+        self.0.get("InvocationID")
+    }
+
+    /// The loaded units that stop with it. This grows when one is started that systemd had forgotten.
+    pub(super) fn followers(&self) -> [&str; 3] {
+        ["RequiredBy", "BoundBy", "ConsistsOf"].map(|it| self.0.get(it))
+    }
+
+    /// Whether nothing is starting, reloading or stopping it.
+    pub(super) fn is_steady(&self) -> bool {
+        !self.has_job() && (self.0.get("ActiveState") == "active" || self.is_down())
+    }
+
+    /// Whether its main process has exited with 0.
+    pub(super) fn has_finished(&self) -> bool {
+        (self.0.get("ExecMainCode"), self.0.get("ExecMainStatus")) == ("1", "0")
     }
 
     pub(super) fn is_active(&self) -> bool {
@@ -69,7 +89,7 @@ impl UnitState {
     }
 
     /// Asks systemd to stop the unit. A second request would cancel the `systemctl restart` of somebody else.
-    fn push_down(&self, unit: &str, waited: Duration) -> Result<(), CliError> {
+    fn push_down(&self, host: &Host<'_>, unit: &str, waited: Duration) -> Result<(), CliError> {
         if self.is_down() || (self.0.get("ActiveState") == "deactivating" && self.has_job()) {
             return Ok(());
         }
@@ -77,27 +97,28 @@ impl UnitState {
         let skips_queue =
             waited >= QUEUED_MAX || matches!(unit.rsplit_once('.'), Some((_, "socket")));
         let mode = if skips_queue { "ignore-dependencies" } else { "replace" };
-        systemctl(&["stop", "--job-mode", mode, "--no-block", "--no-ask-password", "--", unit])
+        host.systemctl(&["stop", "--job-mode", mode, "--no-block", "--no-ask-password", "--", unit])
             .map(drop)
     }
 }
 
-/// Stops units, and waits until all are down. It outlasts a systemd that does not answer, as during `daemon-reexec`.
-pub(super) fn stop_within(units: &[&str], patience: Duration) -> Result<(), CliError> {
+/// Stops units in this order, and waits until all are down. It outlasts a systemd that does not answer, as during
+/// `daemon-reexec`.
+///
+/// # Errors
+/// If one is not down in time.
+pub fn stop_within(host: &Host<'_>, units: &[&str], patience: Duration) -> Result<(), CliError> {
     let (start, mut pause) = (clock::now(), PAUSE_MIN);
     loop {
         let (mut obstacle, waited) = (None, clock::now().duration_since(start));
-        for unit in units {
-            let state = UnitState::read(unit);
-            match state.and_then(|it| it.push_down(unit, waited).map(|()| it.is_down())) {
-                Ok(true) => {}
-                Ok(false) => {
-                    let text = format!(
-                        "{unit} does not stop. `systemctl status {unit}` shows what is left of it."
-                    );
-                    obstacle = Some(CliError::Cluster(text));
-                }
-                Err(error) => obstacle = Some(error),
+        let states = UnitState::read_all(host, units).map_err(|error| obstacle = Some(error));
+        for (unit, state) in units.iter().zip(states.unwrap_or_default()) {
+            if !state.is_down() {
+                let text = format!(
+                    "{unit} does not stop. `systemctl status {unit}` shows what is left of it."
+                );
+                obstacle =
+                    state.push_down(host, unit, waited).err().or(Some(CliError::Cluster(text)));
             }
         }
         match obstacle {

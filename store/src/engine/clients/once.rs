@@ -6,6 +6,7 @@ use crate::engine::outbound::api_write::ApiWrite;
 use crate::engine::ports::{Answer, Query, Request};
 use crate::engine::state::Engine;
 use crate::files::{FileAnswer, FileQuery, FileRefusal};
+use crate::name::RelPath;
 use crate::op::Op;
 
 impl Engine {
@@ -21,6 +22,11 @@ impl Engine {
         };
         match refusal {
             Some(refusal) => (request.reply)(Answer::File(FileAnswer::Not(refusal))),
+            None if claim.ttl_ms == 0 => {
+                (request.reply)(Answer::File(FileAnswer::Not(FileRefusal::NotFound(
+                    RelPath::root(),
+                ))));
+            }
             None => self.take_write(ApiWrite::new(request, Op::Once(claim))),
         }
         Ok(())

@@ -103,6 +103,7 @@ impl Engine {
             missing_hooks,
             mirrors: self.mirror_statuses(),
             writers: self.writer_statuses(),
+            service_details: self.index.services().details().clone(),
             services,
             mirror_contacts: self.clients.mirrors.contacts(self.clock.now_ms),
         })

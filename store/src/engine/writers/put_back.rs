@@ -6,6 +6,7 @@
 use pickbox_raft::core::ids::Index as LogIndex;
 use pickbox_types::sqlite::state::Programs;
 
+use super::set_aside::KEPT_WHEN_CLOSED;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::ports::Answer;
@@ -138,7 +139,7 @@ impl Engine {
             return Ok(recover(&dir, &database));
         }
         if self.writers.busy_databases.insert(id) {
-            self.set_aside_row((id, row), "kept-when-closed", false)?;
+            self.set_aside_row((id, row), KEPT_WHEN_CLOSED, false)?;
             self.report_set_aside(fence);
         }
         Ok(true)

@@ -1,6 +1,5 @@
 //! The requests that read and change the records of the services.
 
-use crate::agreed::level::Level;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::api_write::ApiWrite;
 use crate::engine::state::Engine;
@@ -15,7 +14,8 @@ impl Engine {
         &mut self,
         request: Request,
     ) -> Result<(), Fatal> {
-        if self.index.level() < Level::SERVICES {
+        if matches!(&request.query, Query::ChangeService(it) if self.index.level() < it.action.level())
+        {
             return self.read(request);
         }
         self.answer_service_request(request)
@@ -31,7 +31,7 @@ impl Engine {
                 Some(refusal) => (request.reply)(Answer::ServiceRefused(refusal)),
                 None => self.take_write(ApiWrite::new(request, Op::Service(change))),
             },
-            _ => (request.reply)(Answer::Services(self.index.services().all().to_vec())),
+            _ => (request.reply)(Answer::Services(self.index.services().listed())),
         }
         Ok(())
     }
@@ -41,7 +41,7 @@ impl Engine {
         &mut self,
         change: &ServiceChange,
     ) -> Result<Option<ServiceRefusal>, Fatal> {
-        if self.index.level() < Level::SERVICES {
+        if self.index.level() < change.action.level() {
             return Ok(Some(ServiceRefusal::NeedsUpgrade));
         }
         let ServiceAction::Add(_) = change.action else { return Ok(None) };

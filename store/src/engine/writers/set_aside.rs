@@ -21,11 +21,18 @@ use crate::time::time_name;
 const SETS: &str = "writer";
 const LIST: &str = "changes";
 const FILES: &str = "files";
+/// The entry of the list for a database that is still in use.
+pub(super) const KEPT_WHEN_CLOSED: &str = "kept-when-closed";
 /// A change after so long a pause begins a new set.
 const PAUSE_MS: u64 = 60_000;
 /// So many of the oldest sets are kept, and as many of the newest. A program that runs on the wrong host must neither
 /// fill the disk nor push out what a takeover left.
 const KEPT_SETS: usize = 100;
+/// The end of the name of a set that has no contents and is in a service. It is no problem: the scripts of a package
+/// touch the data on a standby at each upgrade.
+const WITHOUT_CONTENTS: &str = "-no-contents";
+/// So many of the newest such sets are kept.
+const KEPT_WITHOUT_CONTENTS: usize = 10;
 
 /// The set that takes the next change.
 #[derive(Debug)]
@@ -36,6 +43,10 @@ pub(super) struct OpenSet {
 
 fn made(text: &str) -> Name {
     Name::made(text.to_owned())
+}
+
+fn lacks_contents(set: &Name) -> bool {
+    set.as_bytes().ends_with(WITHOUT_CONTENTS.as_bytes())
 }
 
 fn directory(above: &Dir, name: &Name) -> Result<Dir, FolderError> {
@@ -100,9 +111,13 @@ impl Engine {
     ) -> Result<bool, Fatal> {
         let path = self.home_path(id)?.unwrap_or_else(|| RelPath::root().join(&row.name));
         let is_leaf = row.seen.as_ref().is_some_and(|seen| seen.stat.kind != Kind::Directory);
+        let is_in_service = self.index.services().position_above(&path).is_some();
+        let is_filled = row.seen.as_ref().is_some_and(|seen| seen.stat.size > 0);
+        let has_contents = has_bytes && is_leaf && is_filled;
+        let is_problem = !is_in_service || has_contents || what == KEPT_WHEN_CLOSED;
         let mut attempt = |is_new| {
-            let set = self.open_set(is_new)?;
-            if has_bytes && is_leaf {
+            let set = self.open_set(is_new, is_problem)?;
+            if has_bytes && is_leaf && is_problem {
                 self.keep_in(&set, row, &path)?;
             }
             note(&set, &format!("{what} {path}\n"))
@@ -147,23 +162,34 @@ impl Engine {
     }
 
     /// The set for a change. The admin may have deleted the last one.
-    fn open_set(&mut self, is_new: bool) -> Result<Dir, FolderError> {
+    fn open_set(&mut self, is_new: bool, is_problem: bool) -> Result<Dir, FolderError> {
         let (sets, now_ms) =
             (directory(&self.disk.state.child(DISCARDED)?, &made(SETS))?, self.clock.now_ms);
-        if let Some(open) =
-            self.writers.set.as_mut().filter(|it| !is_new && now_ms < it.used_ms + PAUSE_MS)
-        {
+        let open = self.writers.set.as_mut().filter(|it| !is_new && now_ms < it.used_ms + PAUSE_MS);
+        // A deleted set that was a problem must not come back as one.
+        let fits = |set: &Name| match (is_problem, lacks_contents(set)) {
+            (true, lacks) => !lacks,
+            (false, lacks) => lacks || sets.look(set).may_exist(),
+        };
+        if let Some(open) = open.filter(|it| fits(&it.name)) {
             open.used_ms = now_ms;
             return directory(&sets, &open.name);
         }
         let mut former = names(&sets)?;
         former.sort_unstable();
-        if let Some(middle) = former.get(KEPT_SETS).filter(|_| former.len() >= 2 * KEPT_SETS) {
+        let (empty, full): (Vec<_>, Vec<_>) = former.iter().partition(|it| lacks_contents(it));
+        for old in empty.iter().rev().skip(KEPT_WITHOUT_CONTENTS - 1) {
+            remove_tree(&sets, old, DEPTH_MAX)?;
+        }
+        if let Some(middle) =
+            full.get(KEPT_SETS).filter(|_| is_problem && full.len() >= 2 * KEPT_SETS)
+        {
             log::warn!("event=set_aside_deleted set={middle}");
             remove_tree(&sets, middle, DEPTH_MAX)?;
         }
         let time = time_name(self.wall_now_ms());
-        let mut free = (0..=former.len()).map(|number| Name::made(format!("{time}-{number:03}")));
+        let end = if is_problem { "" } else { WITHOUT_CONTENTS };
+        let mut free = (0..=former.len()).map(|it| Name::made(format!("{time}-{it:03}{end}")));
         let name = free.find(|name| !former.contains(name)).unwrap_or_else(|| made(&time));
         directory(&sets, &self.writers.set.insert(OpenSet { name, used_ms: now_ms }).name)
     }
@@ -174,7 +200,8 @@ impl Engine {
         let mut tops = [&state].into_iter().chain(self.disk.state.near().map(|(near, _)| near));
         let sets =
             tops.find_map(|top| top.open_dir(&made(DISCARDED)).ok()?.open_dir(&made(SETS)).ok())?;
-        if !sets.first_names(1).may_be(|names| !names.is_empty()) {
+        let some = sets.first_names(KEPT_WITHOUT_CONTENTS + 1);
+        if !some.may_be(|names| names.iter().any(|it| !lacks_contents(it))) {
             return None;
         }
         let text = format!(

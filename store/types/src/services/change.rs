@@ -2,9 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{HostTrouble, MoveFailure, TurnEnd};
+use super::{HostTrouble, MoveFailure, Notice, ServiceParts, TurnEnd};
 use crate::cuts::CutMode;
 use crate::files::Index;
+use crate::level::Level;
 use crate::name::RelPath;
 use crate::rules::RuleRefusal;
 
@@ -53,6 +54,22 @@ pub enum ServiceAction {
     NoReaders(bool),
     /// This node is no longer meant to have the service. A supervisor that runs there enters it again.
     Forget(String),
+    /// A host needs these parts to stand by.
+    Define(Box<ServiceParts>),
+    /// What the supervisor of this host has found, if anything.
+    Notice(Option<Notice>),
+}
+
+impl ServiceAction {
+    /// The lowest level that knows it.
+    #[must_use]
+    pub fn level(&self) -> Level {
+        if matches!(self, Self::Define(_) | Self::Notice(_)) {
+            Level::DEFAULTS
+        } else {
+            Level::SERVICES
+        }
+    }
 }
 
 /// What the writer reports of its turn.
@@ -88,7 +105,7 @@ pub enum TurnReport {
 /// Why a service was not changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServiceRefusal {
-    /// The cluster's level has no services.
+    /// The cluster's level is too low for it.
     NeedsUpgrade,
     /// No service has this directory.
     NoSuchService,

@@ -487,6 +487,8 @@ impl ServiceRecord {
                     self.order = ServiceOrder::Run;
                 }
             }
+            // These change its details.
+            (ServiceAction::Define(_) | ServiceAction::Notice(_), _) => {}
             (ServiceAction::Leave, _) => self.forget_host(entry.node),
             (ServiceAction::Forget(node), _) => self.forget_host(node),
             (ServiceAction::NoReaders(true), _) => {

@@ -216,3 +216,26 @@ fn a_host_is_expected_back_until_it_is_removed_or_forgotten() {
     log.act("d", ServiceAction::Start).unwrap();
     assert_eq!(log.record().hosts, [("b".to_owned(), Some(HostTrouble::Replaced))].into());
 }
+
+#[test]
+fn a_notice_lasts_while_its_host_keeps_its_role_and_the_records_are_stored_as_before() {
+    let mut log = Log::default();
+    log.claim("a");
+    for node in ["a", "b"] {
+        log.act(node, ServiceAction::Stand { name: None, trouble: None }).unwrap();
+    }
+    let stored = postcard::to_allocvec(&log.services.0).unwrap();
+    let parts = ServiceParts { units: ["db.service".to_owned()].into(), ..ServiceParts::default() };
+    log.act("a", ServiceAction::Define(Box::new(parts.clone()))).unwrap();
+    for (node, is_bar) in [("a", false), ("b", true), ("stranger", true)] {
+        log.act(node, ServiceAction::Notice(Some(Notice::new("text", is_bar)))).unwrap();
+    }
+    let details = |log: &Log| log.services.details()[&path()].clone();
+    assert_eq!(details(&log).notices.keys().collect::<Vec<_>>(), ["a", "b"]);
+    assert_eq!(postcard::to_allocvec(&log.services).unwrap(), stored);
+    log.claim("b");
+    assert_eq!(details(&log), ServiceDetails { parts, notices: BTreeMap::new() });
+    let large =
+        ServiceParts { data: ["a".repeat(SERVICES_BYTES_MAX)].into(), ..ServiceParts::default() };
+    assert_eq!(log.act("a", ServiceAction::Define(Box::new(large))), Err(ServiceRefusal::TooMany));
+}

@@ -113,7 +113,9 @@ impl System {
 
     pub(super) async fn record(&self) -> Result<Option<ServiceRecord>, CliError> {
         match self.ask(Request::Services(Freshness::Local)).await? {
-            Reply::Services(all) => Ok(all.into_iter().find(|it| it.directory == directory())),
+            Reply::Services(all) => {
+                Ok(all.into_iter().map(|it| it.record).find(|it| it.directory == directory()))
+            }
             other => Err(unexpected(&other)),
         }
     }

@@ -1,6 +1,7 @@
 //! A service that fails over: `docs/reference/failover.md`.
 
 mod cuts;
+mod jobs;
 mod late_writes;
 mod older_promises;
 mod orders;

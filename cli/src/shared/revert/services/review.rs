@@ -18,11 +18,11 @@ use super::contents::{ContentProbe, LostContent};
 use super::ignored::leave_out_ignored;
 use super::moments::{MomentSearch, WorkingMoment};
 use super::subject::{SubjectService, WriterPlace};
-use crate::shared::open_files::written_among;
 use crate::shared::revert::hindrances::BARRIER;
 use crate::shared::revert::job::{JobRequest, JobRun};
 use crate::shared::revert::summary::{counted, explanation};
 use crate::shared::waiting::{flush_with_progress, wait_with_progress};
+use pickbox_store::folder::processes::written_among;
 
 /// The services that a plan concerns.
 #[derive(Default)]

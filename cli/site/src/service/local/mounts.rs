@@ -1,0 +1,132 @@
+//! Mounts a directory of the folder where a service expects it, and gives the service a plain directory back.
+
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+use pickbox_host::exit::CliError;
+use pickbox_host::files::Inode;
+use pickbox_host::installed::service_layout::DataMount;
+use pickbox_host::{Host, files};
+use rustix::fs::{XattrFlags, getxattr, setxattr};
+
+use super::cannot;
+use super::data::{self, Staging};
+use super::note::Note;
+use super::survey::is_mount_point;
+use super::unit_files::{HEAD, UNITS};
+use super::units::turn_off;
+
+/// The attribute with the security label (selinux(8)).
+const LABEL: &str = "security.selinux";
+const LABEL_BYTES_MAX: usize = 1_024;
+/// The most passes over a tree that its writer keeps changing.
+const PASSES_MAX: usize = 10;
+
+/// A path as the whole value of a setting.
+fn bare(path: &Path) -> String {
+    path.to_string_lossy().replace('%', "%%")
+}
+
+impl Note {
+    /// Mounts a directory, now and at each boot.
+    pub(crate) fn mount(&self, host: &Host<'_>, mount: &DataMount) -> Result<(), CliError> {
+        let unit = mount.unit(host)?;
+        host.write_file(&Path::new(UNITS).join(&unit), &self.mount_text(mount))?;
+        if !mount.is_in_place() {
+            if is_mount_point(&mount.point) {
+                host.systemctl(&["stop", "--", &unit])?;
+            }
+            data::bind(host, &mount.place, &mount.point)?;
+        }
+        // With this, systemd also finds that the unit is mounted.
+        host.systemctl(&["daemon-reload"]).map(drop)
+    }
+
+    fn mount_text(&self, DataMount { place, point }: &DataMount) -> String {
+        let mut text = format!("{HEAD}Description=Replicated data of {}\n", self.units.service());
+        // Other hosts can put a symlink into the folder, and mount(8) would follow it.
+        // RACE: one that arrives between this check and the mount is followed. The supervisor refuses that mount or that
+        // link. systemd checks the mount point in the same way, with the same race.
+        for path in place.ancestors().take_while(|it| *it != self.folder) {
+            text.extend(["AssertPathIsSymbolicLink=!", &bare(path), "\n"]);
+        }
+        let (place, point) = (bare(place), bare(point));
+        format!(
+            "{text}AssertPathIsDirectory={place}\n[Mount]\nWhat={place}\nWhere={point}\nType=none\n\
+             Options=bind,nofail\nLazyUnmount=yes\n"
+        )
+    }
+}
+
+/// Copies the directory beside its mount point.
+pub(crate) fn copy_out(mount: &DataMount) -> Result<(), CliError> {
+    data::require_unused(&mount.point)?;
+    let staging = Staging::beside(&mount.point);
+    staging.fill(&mount.place).or_else(|error| staging.discard().and(Err(error)))
+}
+
+/// Removes a mount. If it `takes_copy`, the one that [`copy_out`] has made gets its place.
+pub(crate) fn dismantle(
+    host: &Host<'_>,
+    mount: &DataMount,
+    takes_copy: bool,
+) -> Result<(), CliError> {
+    let (unit, point, staging) = (mount.unit(host)?, &mount.point, Staging::beside(&mount.point));
+    turn_off(host, &unit)?;
+    host.remove_file(&Path::new(UNITS).join(unit))?;
+    host.systemctl(&["daemon-reload"])?;
+    if !takes_copy {
+        // This removes only an empty mount point.
+        let _ = files::remove_directory(point);
+    } else if staging.has_copy() {
+        data::set_aside(point)?;
+        staging.publish(point)?;
+    }
+    staging.discard()
+}
+
+fn label_at(path: &Path) -> Option<Vec<u8>> {
+    let mut label = vec![0; LABEL_BYTES_MAX];
+    let length = getxattr(path, LABEL, label.as_mut_slice()).ok()?;
+    label.truncate(length);
+    Some(label)
+}
+
+/// The label of this host's own data, or else the one that its policy has for that path.
+pub(crate) fn local_label(host: &Host<'_>, point: &Path) -> Option<Vec<u8>> {
+    label_at(point).or_else(|| {
+        let named =
+            host.run("matchpathcon", &["-n", "-m", "dir", &point.to_string_lossy()]).ok()?;
+        named.contains(':').then(|| named.trim().into())
+    })
+}
+
+/// Gives a tree a label. Labels are not replicated, and what arrives later inherits that of its directory.
+pub(crate) fn relabel(place: &Path, label: &[u8]) -> Result<(), CliError> {
+    let top = data::open_directory(place)?;
+    let is_same = |other: Vec<u8>| {
+        other.strip_suffix(b"\0").unwrap_or(&other) == label.strip_suffix(b"\0").unwrap_or(label)
+    };
+    for _ in 0..PASSES_MAX {
+        let mut has_changed = false;
+        let pass = top.visit_all(&mut |inode: &Inode| {
+            if !label_at(&inode.held()).is_some_and(is_same) {
+                setxattr(inode.held(), LABEL, label, XattrFlags::empty())
+                    .map_err(io::Error::from)?;
+                has_changed = true;
+            }
+            Ok(())
+        });
+        match pass {
+            Ok(()) if !has_changed => return Ok(()),
+            Err(error) if error.kind() != ErrorKind::NotFound => {
+                return Err(cannot("label", place)(error));
+            }
+            _ => {}
+        }
+    }
+    Err(CliError::Cluster(format!(
+        "{} changes too fast to be labelled. Stop the service for a moment.",
+        place.display()
+    )))
+}

@@ -1,0 +1,96 @@
+//! Leaves a job to the writer of the directory in which it starts. On any other host, its changes would be set aside.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use pickbox_admin::Code;
+use pickbox_client::ask::fetch_status;
+use pickbox_client::{NodeClient, Session, failed, physical};
+use pickbox_host::exit::CliError;
+use pickbox_raft::clock;
+use pickbox_raft::terminal::shell_word;
+use pickbox_store::folder::bind_sources;
+use pickbox_store::services::ServiceState;
+use pickbox_store::writers::WriterStatus;
+
+/// The pause between two looks at the key. The shortest key lasts longer.
+const PAUSE: Duration = Duration::from_millis(400);
+
+/// The directory with a writer that contains the working directory.
+pub(super) struct WriterDirectory<'a> {
+    session: &'a Session,
+    directory: String,
+}
+
+impl<'a> WriterDirectory<'a> {
+    pub(super) fn around_here(session: &'a Session) -> Result<Option<Self>, CliError> {
+        let (Ok(here), Some(folder)) = (std::env::current_dir(), session.folder()) else {
+            return Ok(None);
+        };
+        let (folder, places) = (physical(&folder), [bind_sources(&here), vec![here]].concat());
+        let Some(inside) = places.iter().find_map(|it| it.strip_prefix(&folder).ok()) else {
+            return Ok(None);
+        };
+        let contains = |it: &&WriterStatus| {
+            it.directory == "." || inside.starts_with(Path::new(&it.directory))
+        };
+        let found = session.status()?.writers.iter().find(contains).filter(|_| session.is_local());
+        Ok(found.map(|it| Self { session, directory: it.directory.clone() }))
+    }
+
+    /// The directory as it is now, and whether a job may run here. Between two turns, none may.
+    fn look(&self) -> Result<(WriterStatus, bool), CliError> {
+        let status = fetch_status(self.session.target())?;
+        let found = status.writers.into_iter().find(|it| it.directory == self.directory);
+        let Some(it) = found else { return Ok((WriterStatus::default(), true)) };
+        let is_settled = match it.state {
+            Some(ServiceState::Starting | ServiceState::Moving | ServiceState::Stopping) => false,
+            Some(ServiceState::Stopped) | None => true,
+            Some(_) => it.is_running,
+        };
+        let is_mine = it.writer == status.node_id && is_settled;
+        Ok((it, is_mine))
+    }
+
+    /// Returns true when this host may ask for the key, and false when another one has it.
+    pub(super) fn await_key(
+        &self,
+        node: &mut NodeClient,
+        key: &str,
+        until: Instant,
+    ) -> Result<bool, CliError> {
+        loop {
+            let (WriterStatus { writer, directory, .. }, is_mine) = self.look()?;
+            if is_mine {
+                return Ok(true);
+            }
+            match node.client.once(key.as_bytes(), Duration::ZERO, 0) {
+                Err(error) if error.has(Code::Taken) => return Ok(false),
+                Err(error) if !error.has(Code::NotFound) => {
+                    return Err(failed(&node.target, error));
+                }
+                _ if clock::now() < until => std::thread::sleep(PAUSE),
+                _ => {
+                    return Err(CliError::Cluster(format!(
+                        "{} was not run: only {writer} may change {directory}, and it has not started the job. Check \
+                         that it has this line too, and that its service runs. If the job only reads, start it in \
+                         another directory.",
+                        shell_word(key)
+                    )));
+                }
+            }
+        }
+    }
+
+    /// Checks that this host, which has the key now, still is the writer. Returns whether it runs a service there.
+    pub(super) fn confirm(&self, key: &str) -> Result<bool, CliError> {
+        match self.look()? {
+            (status, true) => Ok(status.is_running),
+            (WriterStatus { directory, .. }, false) => Err(CliError::Cluster(format!(
+                "This host took the key {}, but then the service in {directory} moved or stopped, so no host runs the \
+                 command. Run it by hand, or with another key.",
+                shell_word(key)
+            ))),
+        }
+    }
+}

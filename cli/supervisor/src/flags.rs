@@ -1,0 +1,36 @@
+//! The values of `--ttl` and `--max-pause`.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use pickbox_admin::Code;
+use pickbox_host::exit::CliError;
+use pickbox_host::text::duration;
+use pickbox_store::files::LOCK_TTL_MS;
+
+const RANGE: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_mins(1);
+
+/// Parses its value.
+///
+/// # Errors
+/// If it is out of range.
+pub fn max_pause(text: &str) -> Result<Duration, String> {
+    let pause = duration::parse(text)?;
+    if RANGE.contains(&pause) {
+        return Ok(pause);
+    }
+    Err("expected between 1ms and 60s, such as 500ms. To turn pauses off, pass --no-cuts"
+        .to_owned())
+}
+
+/// The value of `--ttl`. The node would refuse a wrong one only when it is this client's turn.
+///
+/// # Errors
+/// If it is out of range.
+pub fn checked_ttl(seconds: u64) -> Result<Duration, CliError> {
+    if LOCK_TTL_MS.contains(&seconds.saturating_mul(1_000)) {
+        return Ok(Duration::from_secs(seconds));
+    }
+    let text = "--ttl must be between 1s and 24h".to_owned();
+    Err(CliError::Refused { code: Code::BadRequest, text })
+}
