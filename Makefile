@@ -280,6 +280,10 @@ test-replace: $(if $(PACKAGE),,build) ## add, replace and restore Debian contain
 test-service-add: $(if $(PACKAGE),,build) ## add and remove services on Debian containers, with interruptions, and then remove the package; needs root
 	tests/system/service-add "$(DEB)" $(dir $(BIN))service-add
 
+.PHONY: test-service-parts
+test-service-parts: $(if $(PACKAGE),,build) ## add, kill, move, cut off, reinstall and remove Debian's own servers and a Compose project on containers (CASES=postgresql); needs root
+	tests/system/service-parts "$(DEB)" $(dir $(BIN))service-parts $(CASES)
+
 test-gitea: $(if $(PACKAGE),,build) ## give Gitea standbys on Debian containers, then reboot, upgrade and disconnect them (ROUNDS=10); needs root, and micromamba or GITEA=PROGRAM
 	ROUNDS=$(ROUNDS) GITEA=$(GITEA) tests/system/gitea "$(DEB)" $(dir $(BIN))gitea
 

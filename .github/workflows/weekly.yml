@@ -49,6 +49,12 @@ jobs:
         with:
           fetch-depth: 0
       - run: sudo env "PATH=$PATH" "HOME=$HOME" make test-hosts test-rpm test-containers test-service test-replace
+  services:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" make test-service-add test-service-parts
   manual:
     runs-on: ubuntu-24.04
     timeout-minutes: 60

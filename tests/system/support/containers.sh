@@ -101,7 +101,7 @@ boot() {
 
 await_boot() {
   for _ in {1..600}; do
-    on "$1" systemctl is-system-running 2>/dev/null | grep -qE 'running|degraded' && return
+    [[ $(on "$1" systemctl is-system-running 2>/dev/null) =~ running|degraded ]] && return
     sleep 0.2
   done
   tail "$work/$1.console" >&2
