@@ -364,7 +364,13 @@ fn the_services_of_the_fifth_release_keep_their_records_and_cuts() {
     sample.start_web(2);
     sample.await_that(|| sample.ask(12, "LOCAL STAT live").is_some_and(|it| it.starts_with("OK")));
     for (line, name) in [("SERVICE LIST local", "services"), ("LOCAL SNAPSHOT LIST", "snapshots")] {
-        let answer = sample.json(12, line);
+        let mut answer = sample.json(12, line);
+        // Clients of 0.4.0 fail on the kind `held`, so the field `pins` says that now (`upgrading.md`).
+        let pins = answer.get("pins").and_then(Value::as_array).cloned().unwrap_or_default();
+        let snapshots = answer.get_mut("snapshots").and_then(Value::as_array_mut);
+        for pinned in snapshots.into_iter().flatten().filter(|it| pins.contains(&it["name"])) {
+            pinned["kind"] = "held".into();
+        }
         assert!(includes(&answer, &manifest[name]), "{line}: {answer}");
     }
     assert!(!has_files("ten/web3/live", "last_cut"));
