@@ -132,7 +132,7 @@ pub fn run(options: &Options) -> Report {
         }
     }
     if let Some(service) = service {
-        service.check_upgraded(&cluster);
+        service.check_upgraded(&mut cluster);
     }
     behaviour::is_new(&cluster);
     if has_new_level {

@@ -84,11 +84,16 @@ impl Service {
     }
 
     /// After `finish-upgrade`: leads the service through the states of this version, and then retires it.
-    pub(super) fn check_upgraded(mut self, cluster: &Cluster) {
+    pub(super) fn check_upgraded(mut self, cluster: &mut Cluster) {
+        // The default counts a deletion only if it is a large share of the folder, which the writers have filled.
+        cluster.daemon_mut(0).entry.push("--hold-deletes=25,1".to_owned());
+        cluster.terminate(0);
+        cluster.restart(0);
+        cluster.await_members();
         work(cluster, "echo upgraded >>turn");
         cluster.await_content("app/turn", "former\nupgraded\n");
         self.supervise(cluster, &tool_program());
-        work(cluster, "mkdir many; for i in $(seq 2000); do echo $i >many/$i; done");
+        work(cluster, "mkdir many; for i in $(seq 500); do echo $i >many/$i; done");
         let has_former_defaults = cluster.pickbox(0, &["rule", "list"]).0.contains("0.4");
         assert_eq!(has_former_defaults, self.level == Level::UNTRACK);
         if has_former_defaults {
