@@ -119,7 +119,7 @@ impl Engine {
     /// Whether the disk can be compared with the log.
     fn may_cut(&self, service: &ServiceCuts) -> bool {
         self.has_scanned()
-            && self.may(Activity::Barrier)
+            && self.may(Activity::Flush)
             && !self.misses_rules()
             && self.cuts.to_place.is_empty()
             && !service.switch.is_under_way()
@@ -214,7 +214,9 @@ impl Engine {
         }
         for (path, entry) in &draft.entries {
             if entry.as_ref().is_some_and(|it| {
-                is_paused && it.is_in_doubt() || supervisor.open.contains_key(&it.seen.stat.ino)
+                let ino = &it.seen.stat.ino;
+                let is_unread = it.secured().is_none() && draft.doubted.contains(ino);
+                is_paused && it.is_in_doubt() || is_unread || supervisor.open.contains_key(ino)
             }) {
                 draft.unsurveyed.insert(path.clone(), Suspicion::Unknown);
             }

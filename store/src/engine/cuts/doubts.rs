@@ -75,6 +75,7 @@ impl Engine {
         for (id, path) in rows {
             // Rot that was found before the service opened the file must not be sent.
             if !self.scrubs.distrusts(id) {
+                service.draft.doubted.insert(ino);
                 self.mark_for_cut(path, Suspicion::Written);
             }
         }

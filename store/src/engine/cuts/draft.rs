@@ -100,6 +100,9 @@ pub(super) struct CutDraft {
     pub(super) entries: BTreeMap<RelPath, Option<DraftEntry>>,
     /// The marks of the survey that is under way.
     pub(super) unsurveyed: CutMarks,
+    /// The inodes that have to be read although they look unchanged. Their marks name the paths of their rows, which
+    /// a renamed directory has outdated.
+    pub(super) doubted: BTreeSet<u64>,
     /// The time of its oldest mark.
     pub(super) since_ms: Option<u64>,
     /// The rules of the ignore files in its new directories.

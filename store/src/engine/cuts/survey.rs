@@ -77,6 +77,7 @@ impl Engine {
             };
             for (id, path) in self.rows_of_inode(service, ino)? {
                 service.doubts.opened(ino, io);
+                service.draft.doubted.extend((suspicion == Suspicion::Written).then_some(ino));
                 let Some(Placed { parent, name, seen: Some(seen), .. }) = self.row(id)? else {
                     continue;
                 };
@@ -434,6 +435,7 @@ impl Engine {
         let origin = self.origin_at(from.unwrap_or_else(|| path.clone()), stat)?;
         // The content that the file was last known to have, and its metadata then.
         let then = match &former {
+            _ if service.draft.doubted.contains(&stat.ino) => None,
             Some(DraftEntry { bytes: DraftBytes::Known, origin, seen, .. }) => {
                 origin.as_ref().map(|it| (it.content, seen.stat))
             }
