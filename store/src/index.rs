@@ -20,6 +20,7 @@ mod forgotten;
 mod import;
 pub(crate) mod last_place;
 pub(crate) mod once_keys;
+mod overflow;
 mod pages;
 mod past;
 mod past_paths;
@@ -38,12 +39,14 @@ mod validate;
 
 use std::cell::RefCell;
 use std::fmt;
+use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 
 use pickbox_raft::core::ids::{Index as LogIndex, LogPosition};
 use pickbox_raft::core::members::Members;
-use redb::{Database, Durability, ReadableTable, WriteTransaction};
+use redb::backends::FileBackend;
+use redb::{Database, DatabaseError, Durability, ReadableTable, WriteTransaction};
 
 use crate::agreed::directory_cache::DirectoryCache;
 use crate::agreed::level::Level;
@@ -72,6 +75,7 @@ pub(crate) use read::RecordLookup;
 pub use state::Counts;
 
 use cache::Recent;
+use overflow::Overflow;
 use state::State;
 use tables::{INCOMING, STATE, Tables};
 use transaction::OpenTransaction;
@@ -96,6 +100,7 @@ pub struct Index {
     placed_cache: PlacedCache,
     /// Records changed since the last commit.
     changes: usize,
+    overflow: Overflow,
 }
 
 impl fmt::Debug for Index {
@@ -110,7 +115,9 @@ impl Index {
     /// # Errors
     /// When the file cannot be opened, is damaged, or has a format that this program does not know.
     pub fn open(path: &Path) -> Result<Self, IndexError> {
-        Self::start(open_verified(path)?)
+        let overflow = Overflow::default();
+        let database = open_verified(path, &overflow)?;
+        Ok(Self { overflow, ..Self::start(database)? })
     }
 
     /// Compacts a file of this length if it is much larger than its rows. Call it before the index is opened.
@@ -121,7 +128,7 @@ impl Index {
         if !is_wasteful(len, &State::default()) {
             return Ok(());
         }
-        let mut database = open_verified(path)?;
+        let mut database = open_verified(path, &Overflow::default())?;
         if is_wasteful(len, &committed_state(&database)?) {
             log::info!("event=index_shrinks bytes={len}");
             shrink(&mut database)?;
@@ -151,6 +158,7 @@ impl Index {
             record_cache: RefCell::default(),
             placed_cache: PlacedCache::default(),
             changes: 0,
+            overflow: Overflow::default(),
         })
     }
 
@@ -301,11 +309,22 @@ impl Index {
         self.reopen(txn)
     }
 
+    /// Says whether the disk is too full, so that changed pages have to stay in memory.
+    pub(crate) fn spare_disk(&self, is_full: bool) {
+        self.overflow.set(is_full);
+    }
+
+    /// Whether these pages have reached their bound.
+    pub(crate) fn needs_disk(&self) -> bool {
+        self.overflow.is_full()
+    }
+
     /// Makes everything durable.
     ///
     /// # Errors
     /// When the database fails: the index is unusable then.
     pub fn checkpoint(&mut self) -> Result<(), IndexError> {
+        self.overflow.set(false);
         let mut txn = self.closing()?;
         txn.set_durability(Durability::Immediate)?;
         // With it, opening after a crash does not walk the whole file.
@@ -337,9 +356,12 @@ impl Index {
 
 /// Opens a database and verifies the checksums of its pages. Otherwise redb trusts them, and may panic or return wrong
 /// rows.
-fn open_verified(path: &Path) -> Result<Database, IndexError> {
+fn open_verified(path: &Path, overflow: &Overflow) -> Result<Database, IndexError> {
+    let file = File::options().read(true).write(true).create(true).truncate(false).open(path);
+    let backend = overflow.around(FileBackend::new(file.map_err(DatabaseError::from)?)?);
     let mut builder = Database::builder();
-    Ok(builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true).create(path)?)
+    builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
+    Ok(builder.create_with_backend(backend)?)
 }
 
 /// Bytes of a record on average, with its placed row.

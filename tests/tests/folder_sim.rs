@@ -97,6 +97,24 @@ mod tests {
         }
     }
 
+    /// A service that cannot do its job answers again, and loses nothing: see `folder_sim/services/ailments.rs`.
+    #[test]
+    fn an_ailing_service_is_restarted_or_handed_over() {
+        let mut tally = Tally::default();
+        let wanted =
+            ["service: it hangs", "service: a link goes down", "service: a disk stays full"];
+        for seed in (0..SEEDS_FOR_ALL).filter(|seed| has_feature(*seed, "Care")) {
+            let report = run(Options { seed, steps: 10 });
+            tally.add(
+                &report.unwrap_or_else(|failure| panic!("{failure}, with FOLDER_STEPS=10")).tally,
+            );
+            if wanted.iter().all(|kind| tally.of(kind) > 0) {
+                return;
+            }
+        }
+        panic!("not all of {wanted:?} were drawn:\n{tally}");
+    }
+
     /// The promise of cuts, in seeds that do little else: see `folder_sim/services/cuts`.
     #[test]
     fn takeovers_and_restores_give_states_that_the_writer_had() {

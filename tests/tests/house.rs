@@ -262,6 +262,10 @@ mod tests {
                     "raft/src/credentials/table.rs",
                     "reads the kernel's table of sockets below /proc/net, no file of anybody",
                 ),
+                (
+                    "store/src/index.rs",
+                    "opens the index in the state directory for redb, which locks it",
+                ),
             ],
         },
         Door {

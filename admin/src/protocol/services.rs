@@ -7,7 +7,7 @@ use pickbox_types::cuts::open::PauseReport;
 use pickbox_types::requests::Freshness;
 use pickbox_types::services::Notice;
 use pickbox_types::services::{
-    SERVICE_NAME_BYTES_MAX, SERVICES_MAX, ServiceAction, ServiceChange, ServiceRefusal,
+    Ailment, SERVICE_NAME_BYTES_MAX, SERVICES_MAX, ServiceAction, ServiceChange, ServiceRefusal,
     is_service_name,
 };
 
@@ -51,6 +51,14 @@ fn parse_change(json: &[u8]) -> Result<ServiceChange, Refusal> {
         }
         ServiceAction::Notice(Some(it)) if *it != Notice::new(&it.text, it.is_bar) => {
             Err(bad("the notice is too long, or has a control character"))
+        }
+        ServiceAction::Condition(it)
+            if it
+                .ailment
+                .as_ref()
+                .is_some_and(|it| *it != Ailment::new(&it.text, it.is_failure)) =>
+        {
+            Err(bad("the ailment is too long, or has a control character"))
         }
         ServiceAction::Define(parts)
             if parts.flags().any(|(_, it)| it.contains(char::is_control)) =>

@@ -1,5 +1,8 @@
 //! The state of a service, in words for people.
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
 use pickbox_types::cuts::{CutMode, CutTrouble};
 use pickbox_types::kept_cuts::PinnedCut;
 use pickbox_types::services::{HostTrouble, MoveFailure, ServiceState, Turn, TurnEnd};
@@ -122,4 +125,11 @@ pub fn move_failure_words(failure: MoveFailure) -> &'static str {
             "the destination did not take it. Read the messages of `pickbox own` there"
         }
     }
+}
+
+/// The addresses of a service on one host, as the object of a sentence.
+#[must_use]
+pub fn addresses_words(addresses: &BTreeSet<IpAddr>) -> String {
+    let all: Vec<_> = addresses.iter().map(ToString::to_string).collect();
+    if all.is_empty() { "no address".to_owned() } else { all.join(" and ") }
 }

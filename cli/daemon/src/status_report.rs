@@ -78,14 +78,15 @@ pub(crate) fn of(
         return Err(Refusal::new(Code::Stopping, text));
     };
     let alarms = all_alarms((store, &alarm), Some(&log), watch.as_ref());
-    let report = report(own, (store, &alarms), &log, watch.as_ref());
+    let mut report = report(own, (store, &alarms), &log, watch.as_ref());
     let vitals = || own_node_status(store, Some(&log), watch.as_ref(), alarms);
     let mut nodes = others.map(|others| nodes(&report, &log, vitals(), others)).unwrap_or_default();
     let mut mirrors =
         mirror_status::merged(store.mirrors.clone(), take_mirrors(&mut nodes), log.commit);
     let contacts = take_contacts(&mut nodes);
     mirror_contact::mark_shared_keys(&mut mirrors, &contacts);
-    let mut further = problems::of_notices(&report.node_id, &store.service_details);
+    let mut further =
+        problems::of_supervisors(&report.node_id, &store.service_details, &mut report.writers);
     further.extend(problems::of_mirrors(&mirrors, &contacts, mirror_timeout));
     let members = with_what_they_say(report.members, &nodes);
     let [data_dir, state_dir] = places.map(|path| path.into_os_string().into_string().ok());

@@ -20,13 +20,14 @@ use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
 use pickbox_store::pattern::Pattern;
 use pickbox_store::rules::RuleChange;
+use pickbox_store::services::HostCondition;
 use pickbox_store::writers::WriterStatus;
+use pickbox_supervisor::addresses::{AddressClaim, ServiceAddress};
+use pickbox_supervisor::flags::{check_command, checked_ttl, max_pause, needs_upgrade};
 use pickbox_supervisor::machine::{Assignment, Outcome};
-use pickbox_supervisor::{CutOptions, Service, StopOptions, supervise};
+use pickbox_supervisor::{CutOptions, Duties, Service, StopOptions, supervise};
 
 use crate::shared::locked_command::exit_code;
-use pickbox_supervisor::flags::checked_ttl;
-use pickbox_supervisor::flags::max_pause;
 
 /// The range of `--stop-timeout`, in seconds.
 const STOP_TIMEOUT_S: RangeInclusive<u64> = 1..=86_400;
@@ -48,6 +49,15 @@ pub(crate) struct OwnArguments {
     /// the directory in the folder that has the data of the service
     #[argh(positional)]
     path: String,
+
+    /// an IPv4 or IPv6 address that moves with the service, such as 10.0.0.100/24; can be repeated
+    #[argh(option, arg_name = "address")]
+    address: Vec<ServiceAddress>,
+
+    /// a shell command that succeeds while the service answers, such as 'mariadb-admin ping'. If it keeps failing, the
+    /// service is restarted, and then moved
+    #[argh(option, arg_name = "command", from_str_fn(check_command))]
+    check: Option<String>,
 
     /// how long the other hosts wait for this one if it fails (default 10s)
     #[argh(option, default = "10", arg_name = "duration", from_str_fn(seconds))]
@@ -101,6 +111,33 @@ impl OwnArguments {
                 shell_word(&self.path)
             ))),
         }
+    }
+
+    /// Refuses the addresses and the check if this host cannot have them.
+    fn setup(
+        &self,
+        session: &Session,
+        directory: &RelPath,
+        level: Option<Level>,
+    ) -> Result<HostCondition, CliError> {
+        let addresses = self.address.iter().map(|it| it.ip).collect();
+        let setup = HostCondition { addresses, has_check: self.check.is_some(), ailment: None };
+        if setup != HostCondition::default() && level.is_some_and(|it| it < Level::DEFAULTS) {
+            return Err(needs_upgrade());
+        }
+        let claim =
+            AddressClaim { target: session.target(), node: &session.status()?.node_id, directory };
+        claim.check(&self.address, Duration::from_secs(self.ttl)).map(|_| setup)
+    }
+
+    fn duties(&self, session: &Session) -> Duties {
+        let fixed_ms = self.max_pause.map(|it| it.as_millis().try_into().unwrap_or(u64::MAX));
+        let cuts = CutOptions {
+            pause_limit: (!self.no_cuts).then(|| PauseLimit::new(fixed_ms)),
+            has_no_readers: self.no_readers,
+            folder: session.folder(),
+        };
+        Duties { cuts, addresses: self.address.clone(), check: self.check.clone() }
     }
 
     /// Finds the node and the directory.
@@ -208,15 +245,11 @@ pub(crate) fn run_owned(
         has_former_defaults && arguments.unit.is_none() && arguments.stop_timeout.is_none();
     let stop_timeout = if is_unlimited { Duration::MAX } else { service.stop_timeout() };
     service.set_may_go_back(may_go_back);
-    let assignment =
-        Assignment { node: status.node_id.clone(), path, ttl, name: service.name(), stop_timeout };
-    let fixed_ms = arguments.max_pause.map(|it| it.as_millis().try_into().unwrap_or(u64::MAX));
-    let cuts = CutOptions {
-        pause_limit: (!arguments.no_cuts).then(|| PauseLimit::new(fixed_ms)),
-        has_no_readers: arguments.no_readers,
-        folder: session.folder(),
-    };
-    Ok(match supervise(session.target(), &assignment, &pattern, service, &cuts)? {
+    let setup = arguments.setup(&session, &path, own.map(|it| it.rules.level))?;
+    let (node, name) = (status.node_id.clone(), service.name());
+    let assignment = Assignment { node, path, ttl, name, stop_timeout, setup };
+    let duties = arguments.duties(&session);
+    Ok(match supervise(session.target(), &assignment, &pattern, service, &duties)? {
         Outcome::Stopped => ExitCode::SUCCESS,
         Outcome::Exited(status) => exit_code(status),
     })

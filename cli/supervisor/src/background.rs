@@ -7,11 +7,11 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded, unbounded};
 use pickbox_admin::client::Target;
 use pickbox_client::ask::with_client;
 use pickbox_client::barrier::Barrier;
-use pickbox_client::services::{change_service, fetch_services};
+use pickbox_client::services::{change_service, fetch_listed};
 use pickbox_host::exit::CliError;
 use pickbox_store::name::RelPath;
 use pickbox_store::requests::{Freshness, Scope};
-use pickbox_store::services::{MoveFailure, ServiceAction, ServiceRecord};
+use pickbox_store::services::{ListedService, MoveFailure, ServiceAction};
 
 use crate::machine::SendFailure;
 use crate::signals::start_without_signals;
@@ -35,7 +35,7 @@ pub(crate) struct Directory {
 /// The readings of all records. They end when this is dropped.
 #[derive(Debug)]
 pub(crate) struct RecordFeed {
-    pub(crate) readings: Receiver<Vec<ServiceRecord>>,
+    pub(crate) readings: Receiver<Vec<ListedService>>,
     _alive: Sender<()>,
 }
 
@@ -62,7 +62,7 @@ impl Directory {
         start_without_signals("record", move || {
             let mut pause = Duration::ZERO;
             while ended.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
-                if let Ok(records) = fetch_services(&self.target, Freshness::Local) {
+                if let Ok(records) = fetch_listed(&self.target, Freshness::Local) {
                     let _ = sender.send(records);
                 }
                 pause = READ_EVERY;

@@ -25,18 +25,21 @@ use pickbox_store::pattern::Pattern;
 use pickbox_store::requests::{Freshness, Scope};
 use pickbox_store::rules::RuleChange;
 use pickbox_store::services::{
-    Notice, ServiceAction, ServiceDetails, ServiceOrder, ServiceRecord, TurnReport,
+    ListedService, Notice, ServiceAction, ServiceDetails, ServiceOrder, ServiceRecord, TurnReport,
 };
 use pickbox_store::writers::standbys_path;
 
+use crate::addresses::{AddressKeeper, ServiceAddress};
 use crate::background::{Directory, RecordFeed};
+use crate::checker::{CheckedService, Checker};
 use crate::fitness::Fitness;
 use crate::foreground::{ForegroundJob, LockedEnd};
 use crate::held_lock::{HeldLock, LockName, TOKENS};
 use crate::inspector::Inspector;
+use crate::lookout::Lookout;
 use crate::machine::{
-    Action, Assignment, Effect, Event, LockReading, MemberReading, Next, Outcome, Readings,
-    SendFailure, Supervisor, Time,
+    Action, Assignment, Defect, DefectKind, Effect, Event, Health, LockReading, MemberReading,
+    Next, Outcome, Readings, SendFailure, Supervisor, Time,
 };
 use crate::pausing::{CommandCgroup, CutOptions, DataPlace, Pauser};
 use crate::readers::ReaderDeclaration;
@@ -48,6 +51,17 @@ const AFTER_STOP: Duration = Duration::from_mins(3);
 /// A member that has answered so recently still counts as connected, because its daemon may just be restarting.
 const RESTART: Duration = Duration::from_secs(5);
 
+/// What a supervisor does for its service, beyond starting and stopping it.
+#[derive(Debug)]
+pub struct Duties {
+    /// How its directory is replicated.
+    pub cuts: CutOptions,
+    /// The addresses that move with it.
+    pub addresses: Vec<ServiceAddress>,
+    /// The shell command that succeeds while it answers.
+    pub check: Option<String>,
+}
+
 /// Waits for this host's turn, and runs the service. `pattern` is its directory in the rule `writer`.
 ///
 /// # Errors
@@ -57,9 +71,10 @@ pub fn supervise(
     assignment: &Assignment,
     pattern: &Pattern,
     service: Service,
-    cuts: &CutOptions,
+    Duties { cuts, addresses, check }: &Duties,
 ) -> Result<Outcome, CliError> {
     let directory = Directory { target: target.clone(), path: assignment.path.clone() };
+    let place = cuts.folder.as_deref().and_then(|it| DataPlace::find(it, &assignment.path));
     let mut driver = Driver {
         target,
         assignment,
@@ -70,6 +85,10 @@ pub fn supervise(
         cgroup: None,
         cuts,
         pauser: None,
+        check: check.as_deref(),
+        checker: None,
+        keeper: (!addresses.is_empty()).then(|| AddressKeeper::start(addresses)).transpose()?,
+        lookout: Lookout::start(directory.clone(), place.map(|it| it.path().to_owned()))?,
         fitness: Fitness::default(),
         inspector: None,
         readers: ReaderDeclaration::new(cuts.has_no_readers),
@@ -115,6 +134,10 @@ struct Driver<'a> {
     cgroup: Option<CommandCgroup>,
     cuts: &'a CutOptions,
     pauser: Option<Pauser>,
+    check: Option<&'a str>,
+    checker: Option<Checker>,
+    keeper: Option<AddressKeeper>,
+    lookout: Lookout,
     fitness: Fitness,
     inspector: Option<Inspector>,
     readers: ReaderDeclaration,
@@ -124,7 +147,6 @@ struct Driver<'a> {
     directory: Directory,
     reporter: Sender<ServiceAction>,
     record: Option<ServiceRecord>,
-    /// They are read only while this host stands by.
     details: ServiceDetails,
     feed: Option<RecordFeed>,
     sending: Receiver<Result<(), SendFailure>>,
@@ -136,11 +158,13 @@ impl Driver<'_> {
     fn readings(&mut self) -> Readings {
         if let Some(records) = self.feed.as_ref().and_then(|feed| feed.readings.try_iter().last()) {
             if let Some(lock) = &self.lock {
-                let wanted =
-                    records.iter().filter_map(ServiceRecord::cut_turn).map(|it| it.least_ttl_ms);
+                let turns = records.iter().filter_map(|it| it.record.cut_turn());
+                let wanted = turns.map(|it| it.least_ttl_ms);
                 lock.set_least_ttl(Duration::from_millis(wanted.max().unwrap_or(0)));
             }
-            self.note_record(records.into_iter().find(|it| it.directory == self.directory.path));
+            self.note_record(
+                records.into_iter().find(|it| it.record.directory == self.directory.path),
+            );
         }
         self.sent = self.sending.try_recv().ok().or(self.sent.take());
         let read = |lock: &HeldLock| LockReading {
@@ -155,20 +179,31 @@ impl Driver<'_> {
             is_told_to_stop: self.signals.has_seen_fatal(),
             is_terminated: self.signals.is_terminated(),
             record: self.record.clone(),
+            details: self.lookout.has_details().then(|| self.details.clone()),
+            health: self.health(),
             progress: self.service.progress(),
             sent: self.sent.clone(),
         }
     }
 
+    fn health(&self) -> Health {
+        let (check, worked_at) = self.checker.as_ref().map(Checker::findings).unwrap_or_default();
+        let link = self.keeper.as_ref().and_then(AddressKeeper::trouble);
+        let defects =
+            [self.lookout.defect(), link.map(|text| Defect { kind: DefectKind::Link, text })];
+        let defect = defects.into_iter().flatten().min_by_key(|it| !it.is_failure());
+        Health { check, worked_at, defect, standbys: self.lookout.standbys() }
+    }
+
     fn read_record(&mut self) -> Result<(), CliError> {
         let mut all = fetch_listed(self.target, Freshness::Local)?.into_iter();
-        let own = all.find(|it| it.record.directory == self.assignment.path);
-        self.details = own.as_ref().map(|it| it.details.clone()).unwrap_or_default();
-        self.note_record(own.map(|it| it.record));
+        self.note_record(all.find(|it| it.record.directory == self.assignment.path));
         Ok(())
     }
 
-    fn note_record(&mut self, record: Option<ServiceRecord>) {
+    fn note_record(&mut self, listed: Option<ListedService>) {
+        let (record, details) = listed.map(|it| (it.record, it.details)).unzip();
+        self.details = details.unwrap_or_default();
         let now = clock::now().duration_since(self.origin);
         if let Some(report) =
             record.as_ref().and_then(|it| self.readers.correction(it, &self.assignment.node, now))
@@ -186,11 +221,15 @@ impl Driver<'_> {
             Effect::Say(message) => say(format_args!("pickbox: {message}")),
             Effect::Disconnect => self.client = None,
             Effect::ReleaseTicket => self.ticket = None,
-            Effect::ReleaseLock => (self.pauser, self.lock, self.feed) = (None, None, None),
+            Effect::ReleaseLock => {
+                (self.pauser, self.lock, self.feed) = (None, None, None);
+                self.lookout.set_writer(false);
+            }
             Effect::Report(action) => _ = self.reporter.try_send(action),
             Effect::SendAhead(until) => self.send(Scope::All, until),
             Effect::SendRest(until) => self.send(Scope::Here, until),
             Effect::StopService => {
+                self.checker = None;
                 self.signals.forget_reloads();
                 self.job.iter_mut().for_each(ForegroundJob::terminate);
             }
@@ -208,7 +247,7 @@ impl Driver<'_> {
     }
 
     fn perform(&mut self, action: Action) -> Result<Event, CliError> {
-        let Self { target, origin, assignment: Assignment { node, path, ttl, .. }, .. } = *self;
+        let Self { target, origin, assignment: Assignment { node, path, .. }, .. } = *self;
         match action {
             Action::Rest(pause) => self.signals.rest(pause),
             Action::Connect => _ = self.client()?,
@@ -223,13 +262,7 @@ impl Driver<'_> {
             Action::Report(token, report) => {
                 change_service(target, path, ServiceAction::Report(token, report))?;
             }
-            Action::CheckHealth => {
-                let mut problems = fetch_status(target)?.reasons.into_iter();
-                if let Some(problem) = problems.find(|problem| problem.bars_takeover_by(node)) {
-                    return Err(CliError::Cluster(problem.text));
-                }
-                self.check_fitness()?;
-            }
+            Action::CheckHealth => self.check_health()?,
             Action::Refresh(until) => {
                 Barrier::Wait(None).pass_within(target, path, origin + until, Duration::ZERO)?;
             }
@@ -248,33 +281,69 @@ impl Driver<'_> {
                 ask_ok(target, &rules::line(&RuleChange::Claim(self.pattern.clone(), token)))?;
                 self.feed = Some(self.directory.clone().follow_record()?);
             }
-            Action::StartGuard => {
-                self.start_pauser()?;
-                let inspect = |unit| Inspector::start(&self.directory, unit, self.place());
-                self.inspector = self.service.unit().map(inspect).transpose()?;
-                self.signals.unblock().map_err(|error| self.service.cannot_run(error))?;
-                let job = ForegroundJob::new(*ttl, self.service.leftovers());
-                self.job = Some(job.map_err(|error| self.service.cannot_run(error))?);
+            Action::StartGuard => self.start_guard()?,
+            Action::TakeAddresses(deadline) => {
+                let taken =
+                    self.keeper.as_mut().map(|it| it.take(origin + deadline)).transpose()?;
+                return Ok(if taken == Some(false) { Event::Overdue } else { Event::Done });
             }
+            Action::DropAddresses => self.keeper.iter_mut().for_each(AddressKeeper::drop_all),
             Action::StartService(deadline) => {
                 let end = self.start_service(origin + deadline);
-                return self.event_of(end);
+                let event = self.event_of(end)?;
+                return self.start_checker().map(|()| event);
             }
             Action::WatchService(deadline) => {
+                self.keeper.iter_mut().for_each(|it| it.hold(origin + deadline));
                 let end = self.watch_service(origin + deadline);
                 return self.event_of(end);
             }
-            Action::EndService => {
-                self.inspector = None;
-                if let Some(job) = self.job.take() {
-                    job.finish(&self.signals).map_err(|error| self.service.cannot_run(error))?;
-                    self.service.confirm_end(self.place().as_ref())?;
-                    self.pauser.iter().for_each(Pauser::note_end);
-                    self.cgroup = None;
-                }
-            }
+            Action::EndService => self.end_service()?,
         }
         Ok(Event::Done)
+    }
+
+    fn start_guard(&mut self) -> Result<(), CliError> {
+        self.lookout.set_writer(true);
+        self.start_pauser()?;
+        let inspect = |unit| Inspector::start(&self.directory, unit, self.place());
+        self.inspector = self.service.unit().map(inspect).transpose()?;
+        self.signals.unblock().map_err(|error| self.service.cannot_run(error))?;
+        let job = ForegroundJob::new(self.assignment.ttl, self.service.leftovers());
+        self.job = Some(job.map_err(|error| self.service.cannot_run(error))?);
+        Ok(())
+    }
+
+    fn start_checker(&mut self) -> Result<(), CliError> {
+        let (Some(script), Some(job)) = (self.check, &self.job) else { return Ok(()) };
+        self.checker = Some(Checker::start(CheckedService {
+            script: script.to_owned(),
+            extent: self.service.extent(job.group(), self.cgroup.as_ref()),
+            place: self.place(),
+            pauses: self.pauser.as_ref().map(Pauser::clock).unwrap_or_default(),
+            origin: self.origin,
+        })?);
+        Ok(())
+    }
+
+    fn end_service(&mut self) -> Result<(), CliError> {
+        (self.inspector, self.checker) = (None, None);
+        if let Some(job) = self.job.take() {
+            job.finish(&self.signals).map_err(|error| self.service.cannot_run(error))?;
+            self.service.confirm_end(self.place().as_ref())?;
+            self.pauser.iter().for_each(Pauser::note_end);
+            self.cgroup = None;
+        }
+        Ok(())
+    }
+
+    fn check_health(&mut self) -> Result<(), CliError> {
+        let status = fetch_status(self.target)?;
+        self.lookout.note_level(&status);
+        match status.reasons.into_iter().find(|it| it.bars_takeover_by(&self.assignment.node)) {
+            Some(problem) => Err(CliError::Cluster(problem.text)),
+            None => self.check_fitness(),
+        }
     }
 
     fn place(&self) -> Option<DataPlace> {
@@ -286,7 +355,9 @@ impl Driver<'_> {
         let (Some(record), Some(place)) = (&self.record, self.place()) else { return Ok(()) };
         let lack =
             self.fitness.lack((record, &self.details.parts), self.service.unit(), place.path());
-        let notice = lack.as_deref().map(|it| Notice::new(it, true));
+        // The machine decides about a defect.
+        let defect = self.health().defect.filter(Defect::is_failure).map(|it| it.text);
+        let notice = lack.as_ref().or(defect.as_ref()).map(|it| Notice::new(it, true));
         let node = &self.assignment.node;
         // The log would drop the notice of any other host.
         let stands_by = record.hosts.contains_key(node)

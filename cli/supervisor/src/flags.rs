@@ -1,4 +1,4 @@
-//! The values of `--ttl` and `--max-pause`.
+//! The values of `--ttl`, `--max-pause` and `--check`.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -33,4 +33,25 @@ pub fn checked_ttl(seconds: u64) -> Result<Duration, CliError> {
     }
     let text = "--ttl must be between 1s and 24h".to_owned();
     Err(CliError::Refused { code: Code::BadRequest, text })
+}
+
+/// Parses the value of `--check`.
+///
+/// # Errors
+/// If it is empty, or has several lines.
+pub fn check_command(text: &str) -> Result<String, String> {
+    if text.trim().is_empty() || text.contains(char::is_control) {
+        return Err("expected a shell command on one line, such as 'mariadb-admin ping'. Put a longer one into a script".to_owned());
+    }
+    Ok(text.to_owned())
+}
+
+/// The refusal of `--address` and `--check` below their level. After going back, no supervisor would know them.
+#[must_use]
+pub fn needs_upgrade() -> CliError {
+    CliError::Cluster(
+        "--address and --check cannot be used until the upgrade is finished. Upgrade all hosts, then run `pickbox \
+         finish-upgrade`."
+            .to_owned(),
+    )
 }

@@ -4,7 +4,9 @@
 //! real host. `pickbox lock` and the hook runner use the same parts: a [`HeldLock`] is renewed in the background, and the
 //! [`guard`] of a [`CommandGroup`] ends its processes by a deadline.
 
+pub mod addresses;
 mod background;
+mod checker;
 mod command_group;
 mod driver;
 pub mod engines;
@@ -16,6 +18,7 @@ mod held_lock;
 mod inspector;
 mod job;
 mod lock_queue;
+mod lookout;
 pub mod machine;
 mod marker;
 mod pausing;
@@ -29,8 +32,9 @@ pub mod stop_order;
 mod terminal;
 mod unit;
 
+pub use checker::{CheckFailure, run_check};
 pub use command_group::CommandGroup;
-pub use driver::supervise;
+pub use driver::{Duties, supervise};
 pub use foreground::{LockedEnd, run_while_held};
 pub use held_lock::TOKENS;
 pub use held_lock::{HeldLock, LockName};

@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Sender, bounded};
 use pickbox_host::exit::CliError;
+use pickbox_raft::clock;
 use pickbox_store::cuts::limit::PauseLimit;
 use pickbox_store::files::Index;
 
@@ -57,9 +58,16 @@ struct Run {
     extent: Option<Extent>,
     /// When it is ended unless its lock is renewed. It must be able to handle signals then.
     deadline: Option<Instant>,
+    /// The length of its earlier pauses, and since when it has been paused.
+    paused_for: Duration,
+    paused_since: Option<Instant>,
 }
 
 impl Run {
+    fn end_pause(&mut self, length: Duration) {
+        (self.paused_for, self.paused_since) = (self.paused_for + length, None);
+    }
+
     fn has_ended(&self) -> bool {
         self.starts > 0 && self.extent.is_none()
     }
@@ -76,6 +84,18 @@ impl SharedRun {
 
     fn lock(&self) -> MutexGuard<'_, Run> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Tells for how long a service has been paused in this turn.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PauseClock(SharedRun);
+
+impl PauseClock {
+    pub(crate) fn total(&self) -> Duration {
+        let run = self.0.lock();
+        run.paused_for
+            + run.paused_since.map_or(Duration::ZERO, |it| clock::now().duration_since(it))
     }
 }
 
@@ -119,6 +139,10 @@ impl Pauser {
         let (started, extent) = start()?;
         run.extent = Some(extent);
         Ok(started)
+    }
+
+    pub(crate) fn clock(&self) -> PauseClock {
+        PauseClock(self.run.clone())
     }
 
     /// No pause lasts beyond this time.

@@ -160,6 +160,14 @@ pub(super) fn with_signals_blocked<T>(start: impl FnOnce() -> io::Result<T>) -> 
     started
 }
 
+/// Starts a process without blocked signals, from a thread that blocks them. Meanwhile the handlers note the fatal ones.
+pub(super) fn with_signals_admitted<T>(start: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    let mask = SigSet::empty().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
+    let started = start();
+    mask.thread_set_mask()?;
+    started
+}
+
 fn all() -> SigSet {
     set_of(&FATAL) | set_of(&OTHERS)
 }

@@ -58,6 +58,10 @@ impl FileHandle {
         kernel::FileHandle::open_for_metadata(path).map(Self::Kernel)
     }
 
+    pub(super) fn in_memory() -> Result<Self> {
+        kernel::FileHandle::in_memory().map(Self::Kernel)
+    }
+
     pub(super) fn open_beneath(&self, path: &[u8], what: OpenMode) -> Result<Self> {
         wrapped!(self, handle => handle.open_beneath(path, what)?, FileHandle)
     }
@@ -233,6 +237,13 @@ impl FileHandle {
         match self {
             Self::Kernel(handle) => handle.next_data(offset),
             Self::Simulated(_) => Ok(offset),
+        }
+    }
+
+    pub(super) fn reserve_ahead(&self, offset: u64, bytes: u64) -> Result<()> {
+        match self {
+            Self::Kernel(handle) => handle.reserve_ahead(offset, bytes),
+            Self::Simulated(_) => Err(Errno::OPNOTSUPP),
         }
     }
 

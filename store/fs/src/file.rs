@@ -22,6 +22,22 @@ impl File {
         Self { handle, fixed_bytes: 0 }
     }
 
+    /// An empty file in memory, which has no name.
+    ///
+    /// # Errors
+    /// When descriptors or memory run out.
+    pub fn in_memory() -> Result<Self, Errno> {
+        FileHandle::in_memory().map(Self::new)
+    }
+
+    /// Another descriptor of the same file.
+    ///
+    /// # Errors
+    /// When descriptors run out.
+    pub fn duplicate(&self) -> Result<Self, Errno> {
+        Ok(Self { handle: self.handle.duplicate()?, ..*self })
+    }
+
     /// Its metadata.
     ///
     /// # Errors
@@ -174,6 +190,14 @@ impl File {
     /// `NOSPC`; `OPNOTSUPP` if the file system cannot reserve space.
     pub fn reserve(&self, offset: u64, bytes: u64) -> Result<(), Errno> {
         self.handle.reserve(offset, bytes)
+    }
+
+    /// Reserves bytes for later appends. Its size stays.
+    ///
+    /// # Errors
+    /// As [`Self::reserve`].
+    pub fn reserve_ahead(&self, offset: u64, bytes: u64) -> Result<(), Errno> {
+        self.handle.reserve_ahead(offset, bytes)
     }
 
     /// Sets its modification time.

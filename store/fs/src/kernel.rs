@@ -152,6 +152,10 @@ impl FileHandle {
         cloned.map(Self).map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))
     }
 
+    pub(super) fn in_memory() -> Result<Self> {
+        rustix::fs::memfd_create(c"pickbox", rustix::fs::MemfdFlags::CLOEXEC).map(Self)
+    }
+
     pub(super) fn stat(&self) -> Result<Stat> {
         rustix::fs::statx(&self.0, c"", AtFlags::EMPTY_PATH, STATX)
             .map(|statx| stat_of(&statx, MountRoot::AsItIs))
@@ -446,6 +450,11 @@ impl FileHandle {
     /// Reserves these bytes on the disk, and extends the file to their end.
     pub(super) fn reserve(&self, offset: u64, bytes: u64) -> Result<()> {
         rustix::fs::fallocate(&self.0, FallocateFlags::empty(), offset, bytes)
+    }
+
+    /// The same without a change of its size.
+    pub(super) fn reserve_ahead(&self, offset: u64, bytes: u64) -> Result<()> {
+        rustix::fs::fallocate(&self.0, FallocateFlags::KEEP_SIZE, offset, bytes)
     }
 
     pub(super) fn resize(&self, bytes: u64) -> Result<()> {

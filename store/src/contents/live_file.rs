@@ -87,7 +87,15 @@ impl LiveFile {
 
     /// As [`Self::open`], in an open directory.
     pub(crate) fn open_in(dir: &Dir, name: &Name, expect: Stat) -> Result<Self, ReadError> {
-        let file = dir.open_read(name).map_err(read_error)?;
+        Self::expecting(dir.open_read(name), expect)
+    }
+
+    /// The same with the result of opening it.
+    pub(crate) fn expecting(
+        opened: Result<File, FolderError>,
+        expect: Stat,
+    ) -> Result<Self, ReadError> {
+        let file = opened.map_err(read_error)?;
         let live = Self { file: Arc::new(file), expect, original: None, view: None };
         live.look()?;
         Ok(live)

@@ -34,6 +34,7 @@ mod chunker;
 pub mod chunks;
 #[cfg(test)]
 mod costs;
+mod cut_copy;
 pub mod envelope;
 pub mod history;
 pub(crate) mod live_file;
@@ -52,6 +53,7 @@ use pickbox_raft::core::ids::{Incarnation, Index, NodeId};
 use pickbox_types::moment_scope::MomentScope;
 use serde::{Deserialize, Serialize};
 
+pub use self::cut_copy::CutCopy;
 use self::message::{OfferId, OfferRefusal};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::folder::Stat;
@@ -152,8 +154,8 @@ pub enum OfferedFile {
     Cut {
         /// Its path in the folder.
         path: RelPath,
-        /// The name of a copy in staging that is read in its place, and stays where it is.
-        copy: Option<Name>,
+        /// A copy that is read in its place, and stays where it is.
+        copy: Option<CutCopy>,
     },
 }
 

@@ -1,21 +1,22 @@
 //! Which halt of the whole node stops which activity. Every decision whether the node may work is a look-up here.
 //!
-//! | halt             | propose | weigh | place | commit | write | read | barrier | scrub | vouch |
-//! |------------------|---------|-------|-------|--------|-------|------|---------|-------|-------|
-//! | `FolderGone`     | x       | x     | x     |        |       |      | x       | x     | x     |
-//! | `ExistingFiles`  | x       | x     | x     |        |       |      | x       | x     | x     |
-//! | `NoSpace`        | x       | x     | x     | x      | x     | x    | x       | x     |       |
-//! | `OldVersion`     | x       | x     | x     | x      | x     | x    | x       | x     |       |
-//! | `Outvoted`       | x       | x     | x     |        | x     |      | x       | x     | x     |
-//! | `Paused`         | x       | x     | x     |        | x     |      |         | x     |       |
-//! | `StateRefused`   |         |       |       | x      |       |      |         | x     |       |
-//! | `Replaying`      | x       | x     | x     |        |       |      |         | x     | x     |
-//! | `ComparingFiles` | x       | x     | x     |        |       |      |         | x     | x     |
-//! | `Recovering`     | x       | x     | x     |        |       |      |         | x     | x     |
-//! | `AdoptionScan`   |         | x     | x     |        |       |      |         | x     | x     |
-//! | `Scanning`       |         | x     |       |        |       |      |         | x     |       |
-//! | `FolderMode`     |         |       | x     |        |       |      |         |       |       |
-//! | `NoLeader`       |         |       |       | x      |       |      |         |       |       |
+//! | halt             | propose | weigh | place | commit | write | read | barrier | flush | scrub | vouch |
+//! |------------------|---------|-------|-------|--------|-------|------|---------|-------|-------|-------|
+//! | `FolderGone`     | x       | x     | x     |        |       |      | x       | x     | x     | x     |
+//! | `ExistingFiles`  | x       | x     | x     |        |       |      | x       | x     | x     | x     |
+//! | `NoSpace`        | x       | x     | x     | x      | x     | x    | x       | x     | x     |       |
+//! | `OnReserve`      |         |       | x     |        | x     |      | x       |       | x     |       |
+//! | `OldVersion`     | x       | x     | x     | x      | x     | x    | x       | x     | x     |       |
+//! | `Outvoted`       | x       | x     | x     |        | x     |      | x       | x     | x     | x     |
+//! | `Paused`         | x       | x     | x     |        | x     |      |         |       | x     |       |
+//! | `StateRefused`   |         |       |       | x      |       |      |         |       | x     |       |
+//! | `Replaying`      | x       | x     | x     |        |       |      |         |       | x     | x     |
+//! | `ComparingFiles` | x       | x     | x     |        |       |      |         |       | x     | x     |
+//! | `Recovering`     | x       | x     | x     |        |       |      |         |       | x     | x     |
+//! | `AdoptionScan`   |         | x     | x     |        |       |      |         |       | x     | x     |
+//! | `Scanning`       |         | x     |       |        |       |      |         |       | x     |       |
+//! | `FolderMode`     |         |       | x     |        |       |      |         |       |       |       |
+//! | `NoLeader`       |         |       |       | x      |       |      |         |       |       |       |
 
 use crate::problem_kind::ProblemKind;
 
@@ -28,6 +29,8 @@ pub(super) enum Halt {
     ExistingFiles,
     /// The disk is full.
     NoSpace,
+    /// The same on the writer of a service, which still sends its changes.
+    OnReserve,
     /// The log has an entry that only a later version understands.
     OldVersion,
     /// The agreed tree differs from the majority's, so a comparison with it proves nothing.
@@ -67,8 +70,10 @@ pub(super) enum Activity {
     Write,
     /// Accept a read that needs a majority.
     Read,
-    /// Let a `flush` or `wait` wait. If this is stopped, they fail at once.
+    /// Let a `wait` wait. If this is stopped, it fails at once.
     Barrier,
+    /// The same for a `flush`, and take cuts.
+    Flush,
     /// Begin a scrub or `fsck`.
     Scrub,
     /// Say that the folder shows an entry.
@@ -77,10 +82,11 @@ pub(super) enum Activity {
 
 impl Halt {
     /// All halts, in the order in which they are reported.
-    pub(super) const ALL: [Self; 14] = [
+    pub(super) const ALL: [Self; 15] = [
         Self::FolderGone,
         Self::ExistingFiles,
         Self::NoSpace,
+        Self::OnReserve,
         Self::OldVersion,
         Self::Outvoted,
         Self::Paused,
@@ -96,15 +102,16 @@ impl Halt {
 
     /// The activities that this halt stops.
     fn stops(self) -> &'static [Activity] {
-        use Activity::{Barrier, Commit, Place, Propose, Read, Scrub, Vouch, Weigh, Write};
+        use Activity::{Barrier, Commit, Flush, Place, Propose, Read, Scrub, Vouch, Weigh, Write};
         match self {
             Self::FolderGone | Self::ExistingFiles => {
-                &[Propose, Weigh, Place, Barrier, Scrub, Vouch]
+                &[Propose, Weigh, Place, Barrier, Flush, Scrub, Vouch]
             }
             Self::NoSpace | Self::OldVersion => {
-                &[Propose, Weigh, Place, Commit, Write, Read, Barrier, Scrub]
+                &[Propose, Weigh, Place, Commit, Write, Read, Barrier, Flush, Scrub]
             }
-            Self::Outvoted => &[Propose, Weigh, Place, Write, Barrier, Scrub, Vouch],
+            Self::OnReserve => &[Place, Write, Barrier, Scrub],
+            Self::Outvoted => &[Propose, Weigh, Place, Write, Barrier, Flush, Scrub, Vouch],
             // A script that waits goes on when the pause ends.
             Self::Paused => &[Propose, Weigh, Place, Write, Scrub],
             Self::StateRefused => &[Commit, Scrub],
@@ -123,7 +130,7 @@ impl Halt {
         match self {
             Self::FolderGone => "the folder is missing",
             Self::ExistingFiles => "the folder already had different files when the host joined",
-            Self::NoSpace => "the disk is full",
+            Self::NoSpace | Self::OnReserve => "the disk is full",
             Self::OldVersion => "the cluster needs a newer version of Pickbox",
             Self::Outvoted => "this host's file index differs from that of the majority",
             Self::Paused => "the host is paused",
@@ -143,7 +150,7 @@ impl Halt {
         match self {
             Self::FolderGone => Some("move the folder back or mount it"),
             Self::ExistingFiles => Some("start pickboxd with --merge or --discard-local"),
-            Self::NoSpace => Some("free some space"),
+            Self::NoSpace | Self::OnReserve => Some("free some space"),
             Self::OldVersion => Some("upgrade this host"),
             Self::Outvoted => Some("start pickboxd once with --rejoin"),
             Self::Paused => Some("run `pickbox resume`"),
@@ -165,7 +172,7 @@ impl Halt {
         match self {
             Self::FolderGone => Some(ProblemKind::FolderMissing),
             Self::ExistingFiles => Some(ProblemKind::ExistingFiles),
-            Self::NoSpace => Some(ProblemKind::DiskFull),
+            Self::NoSpace | Self::OnReserve => Some(ProblemKind::DiskFull),
             Self::OldVersion => Some(ProblemKind::OldVersion),
             Self::Paused => Some(ProblemKind::Paused),
             _ => None,
@@ -178,6 +185,7 @@ impl Halt {
             self,
             Self::FolderGone
                 | Self::NoSpace
+                | Self::OnReserve
                 | Self::OldVersion
                 | Self::Outvoted
                 | Self::StateRefused
@@ -197,7 +205,12 @@ impl Gates {
 
     /// Whether an activity may go on; if not, the first halt that stops it.
     pub(super) fn check(self, activity: Activity) -> Result<(), Halt> {
-        self.halts().find(|halt| halt.stops().contains(&activity)).map_or(Ok(()), Err)
+        self.stopping(activity).next().map_or(Ok(()), Err)
+    }
+
+    /// The halts that hold, and stop an activity.
+    pub(super) fn stopping(self, activity: Activity) -> impl Iterator<Item = Halt> {
+        self.halts().filter(move |halt| halt.stops().contains(&activity))
     }
 
     /// The halts that hold, in the order in which they are reported.
@@ -210,7 +223,7 @@ impl Gates {
 mod tests {
     use super::*;
 
-    const ACTIVITIES: [Activity; 9] = [
+    const ACTIVITIES: [Activity; 10] = [
         Activity::Propose,
         Activity::Weigh,
         Activity::Place,
@@ -218,6 +231,7 @@ mod tests {
         Activity::Write,
         Activity::Read,
         Activity::Barrier,
+        Activity::Flush,
         Activity::Scrub,
         Activity::Vouch,
     ];
@@ -230,7 +244,7 @@ mod tests {
     fn the_table_at_the_top_of_this_file_is_the_code() {
         let rows = include_str!("gates.rs").lines().filter(|line| line.starts_with("//! | `"));
         let documented: Vec<Vec<String>> = rows
-            .map(|row| row.split('|').skip(1).take(10).map(|cell| cell.trim().to_owned()).collect())
+            .map(|row| row.split('|').skip(1).take(11).map(|cell| cell.trim().to_owned()).collect())
             .collect();
         let row = |halt: Halt| {
             let stopped = ACTIVITIES.map(|activity| only(&[halt]).check(activity).is_err());

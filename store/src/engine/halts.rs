@@ -15,7 +15,8 @@ impl Engine {
         Gates::new(|halt| match halt {
             Halt::FolderGone => self.disk.standing == Standing::Gone,
             Halt::ExistingFiles => is_asking && has_existing_files,
-            Halt::NoSpace => self.waits_for_space(),
+            Halt::NoSpace => self.is_stalled(),
+            Halt::OnReserve => self.waits_for_space() && !self.is_stalled(),
             Halt::OldVersion => self.cluster.unsupported.is_some(),
             Halt::Outvoted => self.cluster.comparison.is_outvoted(),
             Halt::Paused => self.cluster.pause.is_on(),
@@ -38,7 +39,7 @@ impl Engine {
     /// The answer to a request that a halt stops; `None` if none does.
     pub(super) fn halted_answer(&self, activity: Activity) -> Option<Answer> {
         Some(match self.gates().check(activity).err()? {
-            Halt::NoSpace => Answer::NoSpace,
+            Halt::NoSpace | Halt::OnReserve => Answer::NoSpace,
             halt => Answer::Blocked(self.halt_line(halt)),
         })
     }
@@ -48,7 +49,7 @@ impl Engine {
         let details = match halt {
             Halt::FolderGone => self.root_trouble(),
             Halt::ExistingFiles => self.adoption_trouble(),
-            Halt::NoSpace => self.space_trouble(),
+            Halt::NoSpace | Halt::OnReserve => self.space_trouble(),
             Halt::OldVersion => self.version_trouble(),
             Halt::Outvoted => self.digest_trouble(),
             Halt::Paused => self.pause_trouble(),

@@ -82,6 +82,7 @@ names! { of_halt(Halt), HALTS:
     Halt::FolderGone => "a node waits: its folder is missing",
     Halt::ExistingFiles => "a node waits: for --merge or --discard-local",
     Halt::NoSpace => "a node waits: for space",
+    Halt::OnReserve => "a node waits: for space, and still sends the changes of its service",
     Halt::OldVersion => "a node waits: for an upgrade",
     Halt::Outvoted => "a node waits: it is outvoted",
     Halt::Paused => "a node waits: it is paused",

@@ -54,8 +54,8 @@ impl Engine {
             self.set_time_us(u64::try_from(now.as_micros()).unwrap_or(u64::MAX));
             // The disk may have filled up during the wait. Then the event waits too.
             let was_woken = woken_by.is_some();
-            if let Some(event) = woken_by
-                .take_if(|event| matches!(event, Event::Request(_)) || !self.is_short_of_space())
+            if let Some(event) =
+                woken_by.take_if(|event| matches!(event, Event::Request(_)) || !self.has_to_stall())
             {
                 self.event(event)?;
             }
@@ -65,7 +65,7 @@ impl Engine {
             }
             self.turn_sending(|engine| engine.send_outgoing(channels))?;
             self.send_outgoing(channels)?;
-            if self.waits_for_space() && !self.has_readers_to_serve() {
+            if self.is_stalled() && !self.has_readers_to_serve() {
                 Self::rest(channels);
             } else if !(taken || self.has_work() || deliveries.has_rest()) {
                 // The engine's clock stands at the beginning of the turn.
@@ -140,7 +140,7 @@ impl Engine {
         &mut self,
         send: impl FnOnce(&mut Self) -> Result<(), Fatal>,
     ) -> Result<(), Fatal> {
-        let is_full = self.is_short_of_space();
+        let is_full = self.has_to_stall();
         self.ending_turn()?;
         self.readers_turn()?;
         self.end_database_writes(Duration::ZERO)?;
@@ -208,12 +208,12 @@ impl Engine {
         deliveries: &mut Deliveries,
     ) -> Result<bool, Fatal> {
         // An event that waits for space must not be overtaken, so only the next turn ends a rest.
-        let (mut taken, rested) = (false, self.waits_for_space());
+        let (mut taken, rested) = (false, self.is_stalled());
         // While the disk is full, only clients are served. The log keeps its entries until there is space.
         let tried_max = self.inbound.tried_count() + TRIED_PER_TURN;
         for _ in 0..EVENTS_PER_TURN {
             let has_had_turn = self.inbound.tried_count() >= tried_max || self.has_backlog();
-            if rested || self.is_short_of_space() || has_had_turn {
+            if rested || self.has_to_stall() || has_had_turn {
                 break;
             }
             let Some(delivery) = deliveries.next(|| channels.deliveries.try_recv().ok()) else {
@@ -232,7 +232,7 @@ impl Engine {
             };
         }
         take!(channels.requests, Event::Request);
-        if rested || self.waits_for_space() {
+        if rested || self.is_stalled() {
             for (from, bytes) in channels.peers.try_iter().take(EVENTS_PER_TURN) {
                 self.peer_question(from, &bytes)?;
             }

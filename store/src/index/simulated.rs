@@ -2,7 +2,7 @@
 
 use redb::Database;
 
-use super::{Index, IndexError};
+use super::{Index, IndexError, Overflow};
 use crate::folder::File;
 use crate::redb_file::FileBackend;
 
@@ -14,6 +14,8 @@ impl Index {
     pub(crate) fn in_file(file: File) -> Result<Self, IndexError> {
         let mut builder = Database::builder();
         builder.set_cache_size(super::CACHE_BYTES);
-        Self::start(builder.create_with_backend(FileBackend(file))?)
+        let overflow = Overflow::default();
+        let database = builder.create_with_backend(overflow.around(FileBackend(file)))?;
+        Ok(Self { overflow, ..Self::start(database)? })
     }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::secured::{Obstacle, StagedCopy};
 use crate::content_id::ContentId;
+use crate::contents::CutCopy;
 use crate::contents::live_file::slice_of;
 use crate::contents::staging::fits;
 use crate::folder::{Dir, File, free_bytes};
@@ -18,6 +19,11 @@ const PIECE_BYTES: usize = 256 * 1024;
 /// A smaller file is not cloned: that waits for the disk, and makes the next writes to the file slower.
 const CLONED_BYTES_MIN: u64 = 1 << 20;
 
+/// The copies of one job may take this part of the host's memory.
+const MEMORY_PART: u64 = 4;
+/// Each counts as at least this part of that, since it holds a descriptor.
+const MEMORY_FILES_MAX: u64 = 256;
+
 /// The copies of one job.
 #[derive(Debug)]
 pub(crate) struct Copier {
@@ -28,6 +34,14 @@ pub(crate) struct Copier {
     buffer: Vec<u8>,
     is_cancelled: Arc<AtomicBool>,
     pub(super) read_bytes: u64,
+    /// The bytes that the copies may take, if they go to memory.
+    memory: Option<Allowance>,
+}
+
+#[derive(Debug)]
+struct Allowance {
+    left: u64,
+    whole: u64,
 }
 
 impl Copier {
@@ -39,7 +53,15 @@ impl Copier {
             buffer: vec![0; PIECE_BYTES],
             is_cancelled,
             read_bytes: 0,
+            memory: None,
         }
+    }
+
+    /// One for a full disk.
+    pub(crate) fn into_memory(self) -> Self {
+        let system = rustix::system::sysinfo();
+        let whole = system.totalram.saturating_mul(system.mem_unit.into()) / MEMORY_PART;
+        Self { memory: Some(Allowance { left: whole, whole }), ..self }
     }
 
     pub(super) fn is_cancelled(&self) -> bool {
@@ -104,12 +126,27 @@ impl Copier {
     }
 
     fn create(&mut self) -> Result<StagedCopy, Obstacle> {
-        let name = self.new_name();
-        Ok(StagedCopy {
-            stat: self.staging.create_anew(&name)?.stat()?,
-            staging: self.staging.clone(),
-            name,
-        })
+        let (stat, place) = if self.memory.is_some() {
+            let file = File::in_memory()?;
+            (file.stat()?, CutCopy::Memory(Arc::new(file)))
+        } else {
+            let name = self.new_name();
+            (self.staging.create_anew(&name)?.stat()?, CutCopy::Staged(name))
+        };
+        Ok(StagedCopy { stat, staging: self.staging.clone(), place })
+    }
+
+    /// Fails if there is no room for a copy to grow by so many bytes.
+    fn take_room(&mut self, copy: &StagedCopy, bytes: u64) -> Result<(), Obstacle> {
+        match (&copy.place, &mut self.memory) {
+            (CutCopy::Memory(_), Some(Allowance { left, whole })) => {
+                let counted = bytes.max(*whole / MEMORY_FILES_MAX);
+                *left = left.checked_sub(counted).ok_or(Obstacle::NoRoom(bytes))?;
+                Ok(())
+            }
+            _ if fits(bytes, free_bytes(&self.staging)?) => Ok(()),
+            _ => Err(Obstacle::NoRoom(bytes)),
+        }
     }
 
     /// Gives a copy this size, and these bytes of a file.
@@ -122,9 +159,7 @@ impl Copier {
     ) -> Result<(), Obstacle> {
         let (target, former_size) = (copy.open()?, copy.stat.size);
         let more = file.sparse_bytes().unwrap_or(size).saturating_sub(former_size);
-        if !fits(more, free_bytes(&self.staging)?) {
-            return Err(Obstacle::NoRoom(more));
-        }
+        self.take_room(copy, more)?;
         target.resize(size)?;
         self.read(file, range, |piece, offset| {
             if !is_zeros(piece) {

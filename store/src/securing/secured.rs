@@ -6,11 +6,11 @@ use std::sync::Arc;
 use rustix::io::Errno;
 
 use crate::content_id::INLINE_BYTES_MAX;
+use crate::contents::CutCopy;
 use crate::contents::PIECE_BYTES;
 use crate::contents::live_file::slice_of;
 use crate::cuts::open::IoMode;
 use crate::folder::{Dir, File, FolderError, Stat};
-use crate::name::Name;
 use crate::sqlite::files::DatabaseStamp;
 use crate::sqlite::paused::apply_side_file;
 use crate::sqlite::{DatabaseHeader, SideFile};
@@ -58,24 +58,26 @@ impl From<io::Error> for Obstacle {
     }
 }
 
-/// A file in staging that is removed when this is dropped. It is not kept open, since a cut can have any number.
+/// A copy that is removed when this is dropped. One in staging is not kept open, since a cut can have any number.
 #[derive(Debug)]
 pub(crate) struct StagedCopy {
     pub(super) staging: Arc<Dir>,
-    pub(crate) name: Name,
+    pub(crate) place: CutCopy,
     pub(crate) stat: Stat,
 }
 
 impl StagedCopy {
     pub(super) fn open(&self) -> Result<File, FolderError> {
-        self.staging.open_ours(&self.name)
+        self.place.open(&self.staging)
     }
 }
 
 impl Drop for StagedCopy {
     fn drop(&mut self) {
         // The next start removes it otherwise.
-        _ = self.staging.unlink(&self.name);
+        if let CutCopy::Staged(name) = &self.place {
+            _ = self.staging.unlink(name);
+        }
     }
 }
 

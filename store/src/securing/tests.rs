@@ -9,6 +9,7 @@ use pickbox_types::sqlite::example_database;
 use pickbox_types::sqlite::wal::example_wal;
 
 use super::*;
+use crate::contents::CutCopy;
 
 const MIB: u64 = 1 << 20;
 
@@ -58,7 +59,8 @@ impl Rig {
     fn finish(&self, mut secured: Secured) -> Result<Vec<u8>, Obstacle> {
         secured.finish()?;
         let SecuredBytes::Copy(copy) = &secured.bytes else { panic!("{secured:?}") };
-        Ok(fs::read(self.0.path().join(copy.name.to_string())).unwrap())
+        let CutCopy::Staged(name) = &copy.place else { panic!("{copy:?}") };
+        Ok(fs::read(self.0.path().join(name.to_string())).unwrap())
     }
 }
 

@@ -21,7 +21,9 @@ use crate::rules::RuleSet;
 use crate::turnover::HostFate;
 
 pub use self::change::{ServiceAction, ServiceChange, ServiceRefusal, TurnReport};
-pub use self::parts::{ListedService, NOTICE_BYTES_MAX, Notice, ServiceDetails, ServiceParts};
+pub use self::parts::{
+    Ailment, HostCondition, ListedService, NOTICE_BYTES_MAX, Notice, ServiceDetails, ServiceParts,
+};
 pub use self::record::{
     CutRun, HostTrouble, MoveFailure, ServiceOrder, ServiceRecord, ServiceState, Turn, TurnEnd,
     TurnPhase,
@@ -161,6 +163,7 @@ impl Services {
         }
         for details in self.1.values_mut() {
             details.notices.retain(|node, _| matches!(fate(node), HostFate::Stays));
+            details.conditions.retain(|node, _| matches!(fate(node), HostFate::Stays));
         }
         self.trim();
     }
@@ -205,6 +208,9 @@ impl Services {
             ServiceAction::Define(parts) => details.parts = ServiceParts::clone(parts),
             ServiceAction::Notice(Some(it)) => {
                 details.notices.insert(node.to_owned(), it.clone());
+            }
+            ServiceAction::Condition(it) => {
+                details.conditions.insert(node.to_owned(), HostCondition::clone(it));
             }
             _ => _ = details.notices.remove(node),
         }

@@ -65,6 +65,8 @@ pub(super) enum Feature {
     Services,
     /// They pause it for cuts.
     Cuts,
+    /// It has an address and a check, and falls ill.
+    Care,
     /// Runners report hooks, and the admin removes them.
     Hooks,
     /// A host is cut off or down for minutes, and its users go on.
@@ -134,6 +136,8 @@ const SERVICES: u64 = 100;
 const SERVICES_BEFORE_RECORDS: u64 = 400;
 /// Of a thousand services, so many have cuts.
 const CUTS: u64 = 650;
+/// And so many an address and a check, if the level has them.
+const CARE: u64 = 600;
 
 /// Of a thousand seeds, so many have hooks.
 const HOOKS: u64 = 200;
@@ -172,6 +176,9 @@ impl Features {
             self.0.insert(Feature::Services);
             if random.per_mille(CUTS) {
                 self.0.insert(Feature::Cuts);
+            }
+            if random.per_mille(CARE) && level >= Level::DEFAULTS {
+                self.0.insert(Feature::Care);
             }
         }
     }

@@ -352,9 +352,13 @@ impl Host {
         Ok(true)
     }
 
+    pub(super) fn is_full(&self) -> bool {
+        self.fs.free_bytes() < DISK_BYTES / 2
+    }
+
     /// Fills or frees the disk; whether that is a change.
     pub(super) fn set_full(&mut self, is_full: bool) -> bool {
-        let was_full = self.fs.free_bytes() < DISK_BYTES / 2;
+        let was_full = self.is_full();
         self.fs.set_capacity(DISK_BYTES);
         if is_full {
             self.fs.set_capacity(DISK_BYTES - self.fs.free_bytes() + FULL_LEFT_BYTES);
@@ -366,7 +370,7 @@ impl Host {
     pub(super) fn give(&mut self, now_us: u64, event: Event) -> Result<(), String> {
         self.with(now_us, |up| {
             match event {
-                _ if !up.engine.waits_for_space() && up.held_back.is_empty() => {
+                _ if !up.engine.is_stalled() && up.held_back.is_empty() => {
                     up.engine.event(event)?;
                 }
                 Event::Request(_) => up.engine.event(event)?,
@@ -385,7 +389,7 @@ impl Host {
     pub(super) fn deliver(&mut self, now_us: u64, log: &[Entry]) -> Result<bool, String> {
         let Some(up) = &mut self.up else { return Ok(false) };
         let Some(entry) = log.get(self.next).cloned() else { return Ok(false) };
-        if up.needs_state_us.is_some() || up.engine.is_short_of_space() {
+        if up.needs_state_us.is_some() || up.engine.has_to_stall() {
             return Ok(false);
         }
         self.next += 1;
@@ -533,7 +537,7 @@ fn in_short(sighting: &Sighting) -> String {
 impl Up {
     fn turn(&mut self) -> Result<(), Fatal> {
         self.engine.turn()?;
-        while !self.engine.waits_for_space()
+        while !self.engine.is_stalled()
             && let Some(event) = self.held_back.pop_front()
         {
             self.engine.event(event)?;
@@ -543,7 +547,7 @@ impl Up {
     }
 
     fn takes_sightings(&self) -> bool {
-        self.engine.takes_sightings() && !self.engine.waits_for_space()
+        self.engine.takes_sightings() && !self.engine.is_stalled()
     }
 
     fn take_sightings(&mut self) {

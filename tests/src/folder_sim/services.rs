@@ -4,6 +4,7 @@
 //! service runs at any time, and none while it is stopped. Each start finds all earlier writes, unless the `ledger` has an
 //! excuse. After each episode the service runs again, and at the end all nodes have the same record of it. Most seeds have `cuts`.
 
+mod ailments;
 mod client;
 mod cuts;
 mod driver;
@@ -28,6 +29,7 @@ use pickbox_supervisor::machine::Time;
 pub(super) use self::cuts::Workload;
 use self::incidents::{HINDRANCES, INTERRUPTIONS};
 use self::site::Site;
+use super::features::Feature;
 use super::world::World;
 
 /// The directory of the service on each disk.
@@ -41,7 +43,8 @@ const RAISE: &str = "service: a raise of the level";
 
 /// What a run counts of this.
 pub(super) fn kinds() -> impl Iterator<Item = &'static str> {
-    let incidents = HINDRANCES.into_iter().chain(INTERRUPTIONS).map(|(kind, _)| kind);
+    let incidents =
+        HINDRANCES.into_iter().chain(INTERRUPTIONS).chain(ailments::AILMENTS).map(|(kind, _)| kind);
     incidents.chain([RAISE]).chain(ledger::KINDS).chain(cuts::kinds())
 }
 
@@ -74,6 +77,9 @@ impl World {
             }
             site.episode()?;
             site.try_cuts()?;
+        }
+        for _ in 0..if site.world.features.has(Feature::Care) { EPISODES } else { 0 } {
+            site.fall_ill()?;
         }
         site.shut_down()?;
         // The locks that could not be released expire.

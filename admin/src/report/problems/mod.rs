@@ -19,7 +19,7 @@ pub(super) use self::cuts::of_cuts;
 pub use self::hooks::{of_hook, of_hooks};
 pub(super) use self::members::of_members;
 pub use self::mirrors::of_mirrors;
-pub use self::services::of_notices;
+pub use self::services::of_supervisors;
 pub(super) use self::services::{is_explained, of_absent_host, of_service};
 
 /// Something that needs attention. Daemons up to 0.3.0 send only the first three fields.

@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use pickbox_types::cuts::STALE_CUT_MS;
 use pickbox_types::name::RelPath;
 use pickbox_types::services::{
-    HostTrouble, Notice, ServiceDetails, ServiceOrder, ServiceRecord, ServiceState, TurnEnd,
+    Ailment, HostTrouble, Notice, ServiceDetails, ServiceOrder, ServiceRecord, ServiceState,
+    TurnEnd,
 };
 use pickbox_types::terminal::shell_word;
 use pickbox_types::writers::WriterStatus;
 
 use super::{Problem, ProblemKind};
 use crate::report::node_report::{NodeReport, Reached};
-use crate::report::service_words::{trouble_words, turn_words};
+use crate::report::service_words::{addresses_words, trouble_words, turn_words};
 use crate::report::status::StatusReport;
 
 /// The time for a supervisor to stand by again after the admin has moved or stopped its service.
@@ -45,22 +46,68 @@ pub(in crate::report) fn of_service(report: &StatusReport, status: &WriterStatus
 }
 
 /// The problems that the supervisors have found. `me` is the node that reports them.
-#[must_use]
-pub fn of_notices(me: &str, services: &BTreeMap<RelPath, ServiceDetails>) -> Vec<Problem> {
+///
+/// A service that fails on its writer gets the state `failing`, which its record does not show.
+pub fn of_supervisors(
+    me: &str,
+    services: &BTreeMap<RelPath, ServiceDetails>,
+    writers: &mut [WriterStatus],
+) -> Vec<Problem> {
     let mut all = Vec::new();
     for (directory, details) in services {
-        for (node, Notice { text, is_bar }) in &details.notices {
-            let problem = if *is_bar {
-                let text = format!("{node} cannot run the service in {directory}: {text}");
-                Problem::new(ProblemKind::StandbyUnfit, node, text)
-            } else {
-                let text = format!("the service in {directory} runs on {node}, but {text}");
-                Problem::new(ProblemKind::ServiceFailing, me, text)
-            };
-            all.push(Problem { directory: Some(directory.to_string()), ..problem });
+        let directory = directory.to_string();
+        let mut found = of_notices(me, &directory, details);
+        if let Some(status) = writers.iter_mut().find(|it| it.directory == directory) {
+            found.extend(of_addresses(status, details));
+            let runs = matches!(status.state, Some(ServiceState::Starting | ServiceState::Running));
+            if runs && details.ailment().is_some_and(|(_, it)| it.is_failure) {
+                status.state = Some(ServiceState::Failing);
+            }
         }
+        all.extend(
+            found.into_iter().map(|it| Problem { directory: Some(directory.clone()), ..it }),
+        );
     }
     all
+}
+
+fn of_notices(me: &str, directory: &str, details: &ServiceDetails) -> Vec<Problem> {
+    let running = |node, text| format!("the service in {directory} runs on {node}, but {text}");
+    let ailment = details.ailment().map(|(node, Ailment { text, is_failure })| {
+        if *is_failure {
+            Problem::new(ProblemKind::ServiceFailing, me, running(node, text))
+        } else {
+            Problem::new(ProblemKind::Late, node, running(node, text))
+        }
+    });
+    let notices = details.notices.iter().map(|(node, Notice { text, is_bar })| {
+        if *is_bar {
+            let text = format!("{node} cannot run the service in {directory}: {text}");
+            Problem::new(ProblemKind::StandbyUnfit, node, text)
+        } else {
+            Problem::new(ProblemKind::ServiceFailing, me, running(node, text))
+        }
+    });
+    ailment.into_iter().chain(notices).collect()
+}
+
+/// The standbys that would take other addresses than the last writer.
+fn of_addresses(status: &WriterStatus, details: &ServiceDetails) -> Vec<Problem> {
+    let WriterStatus { directory, writer, standbys, service, .. } = status;
+    let has_reported =
+        |node: &String| service.as_ref().is_some_and(|it| it.hosts.contains_key(node));
+    let words = |node: &str| addresses_words(&details.condition_on(node).addresses);
+    let others = standbys.iter().filter(|it| has_reported(it) && has_reported(writer));
+    let problem = |node: &String| {
+        let text = format!(
+            "{node} would run the service in {directory} with {}, but {writer} has {} for it: pass the same --address \
+             to `pickbox service add` or `pickbox own` on each host",
+            words(node),
+            words(writer)
+        );
+        Problem::new(ProblemKind::StandbyUnfit, node, text)
+    };
+    others.filter(|it| words(it) != words(writer)).map(problem).collect()
 }
 
 /// Whether one of these `notices` says better what a problem says.

@@ -14,7 +14,8 @@ use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::requests::Freshness;
 use pickbox_store::services::{
-    MoveFailure, ServiceAction, ServiceDetails, ServiceOrder, ServiceRecord, TurnEnd, TurnPhase,
+    MoveFailure, ServiceAction, ServiceDetails, ServiceOrder, ServiceRecord, Turn, TurnEnd,
+    TurnPhase,
 };
 
 use super::lookup::{FoundService, find};
@@ -199,7 +200,7 @@ impl FoundService {
                 _ if record.order.bar().is_some() => {
                     return Err(self.failure("was stopped meanwhile"));
                 }
-                Some(turn) if turn.phase != TurnPhase::Starting => {
+                Some(turn) if self.is_up(turn) => {
                     has_settled = clock::now() >= settled_at;
                 }
                 _ => settled_at = after(SETTLING),
@@ -210,9 +211,25 @@ impl FoundService {
             Ok(has_settled || clock::now() >= hopeless_at)
         })?;
         if !has_settled {
+            if let Some((node, ailment)) = self.details()?.ailment() {
+                return Err(self.failure(&format!("runs on {node}, but {}", ailment.text)));
+            }
             return Err(self.failure("has not started yet. It starts when a host can run it; `pickbox status` shows what is missing"));
         }
         Ok(record)
+    }
+
+    /// Whether the service has started in a turn, and answers if it has a check.
+    fn is_up(&self, turn: &Turn) -> bool {
+        let Ok(condition) = self.details().map(|it| it.condition_on(&turn.node)) else {
+            return false;
+        };
+        match turn.phase {
+            _ if condition.has_check && condition.ailment.is_some_and(|it| it.is_failure) => false,
+            TurnPhase::Claimed => !condition.has_check,
+            TurnPhase::Starting => false,
+            TurnPhase::Started => true,
+        }
     }
 
     fn check_turns(&self, before: &ServiceRecord, now: &ServiceRecord) -> Result<(), CliError> {
@@ -222,10 +239,15 @@ impl FoundService {
                 matches!(turn.end, Some(TurnEnd::Failed(_) | TurnEnd::FailedToStart(_)));
             let has_crashed = turn.crashes > former.map_or(0, |it| it.crashes);
             if former.is_none_or(|it| it.end.is_none()) && (has_failed || has_crashed) {
-                return Err(self.failure(&format!(
-                    "does not work on {}: it {}. Read its messages there. The other hosts try it next",
-                    turn.node,
+                let has_check = self.details()?.condition_on(&turn.node).has_check;
+                let what = if has_check && !has_failed {
+                    "crashed or does not pass its check".to_owned()
+                } else {
                     turn_words(turn)
+                };
+                return Err(self.failure(&format!(
+                    "does not work on {}: it {what}. Read its messages there. The other hosts try it next",
+                    turn.node
                 )));
             }
         }

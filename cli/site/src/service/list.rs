@@ -1,13 +1,18 @@
 //! `pickbox service list`.
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
 use argh::{ArgsInfo, FromArgs};
-use pickbox_admin::service_words::{cut_words, lag_words, state_word, turn_words};
+use pickbox_admin::service_words::{addresses_words, cut_words, lag_words, state_word, turn_words};
+use pickbox_client::services::fetch_listed;
 use pickbox_client::{Session, SharedFlags};
 use pickbox_host::exit::CliError;
 use pickbox_host::text::output::{show_json, show_text, table};
 use pickbox_host::text::subject::advised;
 use pickbox_host::text::time_text;
 use pickbox_store::problem_kind::ProblemKind;
+use pickbox_store::requests::Freshness;
 use pickbox_store::writers::WriterStatus;
 use serde::Serialize;
 
@@ -27,6 +32,9 @@ struct Listed {
     #[serde(flatten)]
     status: WriterStatus,
     problems: Vec<String>,
+    /// Those of its writer.
+    addresses: BTreeSet<IpAddr>,
+    has_check: bool,
 }
 
 pub(super) fn run(shared: &SharedFlags) -> Result<(), CliError> {
@@ -51,7 +59,10 @@ pub(super) fn run(shared: &SharedFlags) -> Result<(), CliError> {
 
 fn services_of(session: &Session, shared: &SharedFlags) -> Result<Vec<Listed>, CliError> {
     let report = session.status()?.clone().advised(&session.adviser(shared));
+    let services = fetch_listed(session.target(), Freshness::Local).unwrap_or_default();
     let listed = |status: &WriterStatus| {
+        let own = services.iter().find(|it| it.record.directory.to_string() == status.directory);
+        let condition = own.map(|it| it.details.condition_on(&status.writer)).unwrap_or_default();
         let problems = report.reasons.iter().filter(|it| {
             it.directory.as_ref() == Some(&status.directory) || it.kind == ProblemKind::NoQuorum
         });
@@ -60,6 +71,8 @@ fn services_of(session: &Session, shared: &SharedFlags) -> Result<Vec<Listed>, C
             folder: session.folder_name(),
             status: status.clone(),
             problems: problems.map(ToString::to_string).collect(),
+            addresses: condition.addresses,
+            has_check: condition.has_check,
         }
     };
     Ok(report.writers.iter().filter(|it| it.is_service).map(listed).collect())
@@ -93,6 +106,9 @@ fn for_people(all: &[Listed]) -> String {
         all.iter()
             .filter_map(|it| Some(format!("cuts of {}: {}\n", it.name, cut_words(&it.status)?))),
     );
+    for Listed { name, addresses, .. } in all.iter().filter(|it| !it.addresses.is_empty()) {
+        text.extend([name, " is at ", &addresses_words(addresses), "\n"]);
+    }
     if turns.len() > 1 {
         text.extend(["\n", &table(&turns)]);
     }

@@ -2,11 +2,14 @@
 //!
 //! A driver performs one [`Action`] at a time, and passes its [`Event`] and fresh [`Readings`] to [`Supervisor::step`].
 //! The supervisor is first a standby (`standby.rs`), and then has a turn as the writer (`turn.rs`). It stands by again
-//! after a turn that the admin has ended with `pickbox service`, and exits after any other.
+//! after a turn that the admin has ended with `pickbox service`, and exits after any other. During a turn,
+//! `care.rs` decides when a service that cannot do its job is restarted or handed over.
 //!
 //! The lock decides who runs the service, and the rule `writer` whose changes count. The rule outlives the lock. So a host
 //! that crashed keeps its unsent changes unless another one has taken over, and then they never go live.
 
+mod care;
+mod checks;
 mod precedence;
 mod protocol;
 mod reports;
@@ -19,14 +22,15 @@ use std::time::Duration;
 
 use pickbox_host::exit::CliError;
 use pickbox_store::name::RelPath;
+use pickbox_store::services::HostCondition;
 
 use self::standby::Standby;
 use self::turn::Turn;
 
 pub use self::precedence::WRITER_PATIENCE;
 pub use self::protocol::{
-    Action, Effect, Event, LockReading, MemberReading, Next, Outcome, Progress, Readings,
-    SendFailure, Step, Time,
+    Action, CheckResult, Defect, DefectKind, Effect, Event, Health, LockReading, MemberReading,
+    Next, Outcome, Progress, Readings, SendFailure, Step, Time,
 };
 
 /// What a supervisor is responsible for.
@@ -42,6 +46,8 @@ pub struct Assignment {
     pub name: Option<String>,
     /// How long the service may take to stop while the lock is safe. [`Duration::MAX`] is no limit.
     pub stop_timeout: Duration,
+    /// The addresses that move with it, and whether it has a check.
+    pub setup: HostCondition,
 }
 
 /// The supervisor of one service on one host.

@@ -206,7 +206,7 @@ impl Sight<'_> {
 mod tests {
     use pickbox_store::cuts::CutMode;
     use pickbox_store::name::RelPath;
-    use pickbox_store::services::HostTrouble;
+    use pickbox_store::services::{HostCondition, HostTrouble};
     use proptest::prelude::*;
     use proptest::sample::subsequence;
 
@@ -215,7 +215,14 @@ mod tests {
     /// The second at which a node takes the service after `a` has lost its lock, and whether it gave up waiting.
     fn takeover(me: &str, restarted: &[&str], dies_at: u64, sent_at: u64) -> (u64, bool) {
         let (ttl, path) = (Duration::from_secs(10), RelPath::root());
-        let assignment = &Assignment { node: me.into(), path, ttl, name: None, stop_timeout: ttl };
+        let assignment = &Assignment {
+            node: me.into(),
+            path,
+            ttl,
+            name: None,
+            stop_timeout: ttl,
+            setup: HostCondition::default(),
+        };
         let mut record = ServiceRecord {
             turns: vec![Turn { node: "a".into(), end: Some(TurnEnd::Lost), ..Turn::default() }],
             restarted: restarted.iter().map(ToString::to_string).collect(),
@@ -242,7 +249,14 @@ mod tests {
         let (ttl, end) = (Duration::from_secs(10), Some(TurnEnd::Lost));
         let verdict = |me: &str, trouble| {
             let (node, path) = (me.to_owned(), RelPath::root());
-            let assignment = &Assignment { node, path, ttl, name: None, stop_timeout: ttl };
+            let assignment = &Assignment {
+                node,
+                path,
+                ttl,
+                name: None,
+                stop_timeout: ttl,
+                setup: HostCondition::default(),
+            };
             let record = &ServiceRecord {
                 turns: vec![Turn { node: "a".into(), end, cuts: CutMode::On, ..Turn::default() }],
                 hosts: [("a".to_owned(), trouble)].into(),
@@ -268,7 +282,7 @@ mod tests {
         fn time_without_a_look_is_no_silence_of_the_writer(outage in 0..70_u64) {
             let (ttl, path) = (Duration::from_secs(10), RelPath::root());
             let assignment =
-                &Assignment { node: "b".into(), path, ttl, name: None, stop_timeout: ttl };
+                &Assignment { node: "b".into(), path, ttl, name: None, stop_timeout: ttl, setup: HostCondition::default() };
             let turn = Turn { node: "a".into(), end: Some(TurnEnd::Released), ..Turn::default() };
             let record = &ServiceRecord { turns: vec![turn], ..ServiceRecord::default() };
             let members = &[MemberReading { node: "a".into(), is_voter: true, silent_for: None }];

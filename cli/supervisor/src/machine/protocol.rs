@@ -8,7 +8,9 @@ use pickbox_admin::files::LockReport;
 use pickbox_admin::files::client::PartialFlush;
 use pickbox_host::exit::CliError;
 use pickbox_store::files::Index;
-use pickbox_store::services::{HostTrouble, MoveFailure, ServiceAction, ServiceRecord, TurnReport};
+use pickbox_store::services::{
+    HostTrouble, MoveFailure, ServiceAction, ServiceDetails, ServiceRecord, TurnReport,
+};
 
 /// The time since a moment that the driver chooses, on a monotonic clock.
 pub type Time = Duration;
@@ -28,6 +30,10 @@ pub struct Readings {
     pub is_terminated: bool,
     /// The cluster's record of the service, as it was last read. During a turn, the driver keeps it up to date.
     pub record: Option<ServiceRecord>,
+    /// Its details, likewise. `None` while the cluster's level has none.
+    pub details: Option<ServiceDetails>,
+    /// Whether the service and this host can do their job.
+    pub health: Health,
     /// What the service has done since [`Action::StartService`].
     pub progress: Progress,
     /// The result of the latest [`Effect::SendAhead`] or [`Effect::SendRest`], once it has one.
@@ -41,6 +47,56 @@ pub struct Progress {
     pub has_started: bool,
     /// How often it has failed, if its manager restarts it.
     pub crashes: u32,
+}
+
+/// What the driver observes of the service and of its host.
+#[derive(Clone, Debug, Default)]
+pub struct Health {
+    /// The latest check, without those that a pause has spoiled.
+    pub check: Option<CheckResult>,
+    /// When the processes of the service were last seen to compute, or to use the disk.
+    pub worked_at: Time,
+    /// The worst that is wrong with this host.
+    pub defect: Option<Defect>,
+    /// The standbys that the status lists, the most current first. They are read only during a turn.
+    pub standbys: Vec<String>,
+}
+
+/// One run of the check.
+#[derive(Clone, Debug)]
+pub struct CheckResult {
+    /// When it began.
+    pub began: Time,
+    /// How it failed, if it did.
+    pub failure: Option<String>,
+}
+
+/// What is wrong with a host.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Defect {
+    /// Its kind.
+    pub kind: DefectKind,
+    /// What it is, as a clause.
+    pub text: String,
+}
+
+/// The kinds of defects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DefectKind {
+    /// The disk is full, or fails.
+    Disk,
+    /// An address of the service cannot be reached on this host.
+    Link,
+    /// The disk works, but slowly.
+    SlowDisk,
+}
+
+impl Defect {
+    /// Whether the service cannot do its job on this host.
+    #[must_use]
+    pub fn is_failure(&self) -> bool {
+        self.kind != DefectKind::SlowDisk
+    }
 }
 
 /// Why a flush has left changes out.
@@ -162,9 +218,13 @@ pub enum Action {
     Claim(Index),
     /// Start the guard, which ends the service by its deadline even if the supervisor is suspended or dead.
     StartGuard,
+    /// Put the addresses of the service on their links, and announce them. The kernel removes them by this time.
+    TakeAddresses(Time),
+    /// Remove them, or wait until the kernel has.
+    DropAddresses,
     /// Start the service with this deadline. If that is too near, the event is [`Event::Overdue`].
     StartService(Time),
-    /// Move the deadline to this time, pass signals on, and watch the service for a moment. If it has ended, the event is
+    /// Move the deadline of the service and its addresses to this time, pass signals on, and watch the service for a moment. If it has ended, the event is
     /// [`Event::Exited`] or [`Event::Overdue`].
     WatchService(Time),
     /// End all processes that are left of the service, and then the guard.

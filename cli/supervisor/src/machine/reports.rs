@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use pickbox_store::files::Index;
 use pickbox_store::services::{
-    HostTrouble, MoveFailure, ServiceAction, ServiceOrder, ServiceRecord, TurnPhase, TurnReport,
+    Ailment, HostCondition, HostTrouble, MoveFailure, ServiceAction, ServiceOrder, ServiceRecord,
+    TurnPhase, TurnReport,
 };
 
+use super::care::{Assessment, Remedy};
 use super::{Context, Effect, Progress, Time};
 
 /// The pause before a report is repeated.
@@ -22,6 +24,16 @@ pub(super) struct Reports {
     made_at: Time,
 }
 
+/// The report of this host's condition, if the cluster has another one and can take it.
+pub(super) fn condition_news(
+    ailment: Option<Ailment>,
+    context: &Context<'_>,
+) -> Option<ServiceAction> {
+    let condition = HostCondition { ailment, ..context.assignment.setup.clone() };
+    let recorded = context.readings.details.as_ref()?.condition_on(&context.assignment.node);
+    (recorded != condition).then(|| ServiceAction::Condition(Box::new(condition)))
+}
+
 impl Reports {
     pub(super) fn refuse_move(&mut self, order: Index, why: MoveFailure) {
         self.refused = Some((order, why));
@@ -32,17 +44,25 @@ impl Reports {
     }
 
     /// Reports what the record lacks.
-    pub(super) fn update(&mut self, progress: Progress, context: &mut Context<'_>) {
+    pub(super) fn update(&mut self, crashes: u32, state: &Assessment, context: &mut Context<'_>) {
         let Some(record) = &context.readings.record else { return };
         let Some(lock) = &context.readings.lock else { return };
-        let news = self.news(record, lock.token, progress);
+        let news = self.news(record, lock.token, Progress { has_started: state.is_up, crashes });
         let mut due: Vec<_> =
             news.into_iter().map(|it| ServiceAction::Report(lock.token, it)).collect();
-        if matches!(
-            record.hosts.get(&context.assignment.node),
-            None | Some(Some(HostTrouble::Replaced))
-        ) {
-            due.push(ServiceAction::Stand { name: context.assignment.name.clone(), trouble: None });
+        let stand =
+            |trouble| ServiceAction::Stand { name: context.assignment.name.clone(), trouble };
+        due.extend(match record.hosts.get(&context.assignment.node) {
+            None | Some(Some(HostTrouble::Replaced)) => Some(stand(None)),
+            Some(None) if state.has_failed_here => Some(stand(Some(HostTrouble::FailedToStart))),
+            _ => None,
+        });
+        if record.running().is_some_and(|it| it.token == lock.token) {
+            due.extend(condition_news(state.ailment.clone(), context));
+            if let (Some(Remedy::HandOver(to)), ServiceOrder::Run) = (&state.remedy, &record.order)
+            {
+                due.push(ServiceAction::Move(to.clone()));
+            }
         }
         if context.readings.now >= self.made_at + AGAIN {
             self.made.clear();

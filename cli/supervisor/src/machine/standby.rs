@@ -15,6 +15,7 @@ use pickbox_store::services::{
 use pickbox_store::writers::{standby_node, standbys_path};
 
 use super::precedence::{Sight, Tickets, Vacancy, Verdict, WRITER_PATIENCE};
+use super::reports::condition_news;
 use super::turn::Turn;
 use super::{
     Action, Assignment, Context, Effect, Event, MemberReading, Outcome, Role, Time, Transition,
@@ -181,6 +182,9 @@ impl Standby {
         {
             return self.fail(error, context);
         }
+        if let Some(defect) = context.readings.health.defect.as_ref().filter(|it| it.is_failure()) {
+            return self.fail(CliError::Cluster(defect.text.clone()), context);
+        }
         let (stage, action) = match (stage, goal) {
             (CatchUp::CheckingHealth, _) => {
                 let until = context.readings.now + CATCH_UP;
@@ -202,6 +206,7 @@ impl Standby {
     fn hold_ticket(mut self, context: &mut Context<'_>) -> Transition {
         self.behind_since = None;
         self.report_trouble(context);
+        report_setup(context);
         let now = context.readings.now;
         if context.readings.ticket.as_ref().is_some_and(|ticket| now < ticket.safe_until) {
             return self.end_check(now);
@@ -339,6 +344,15 @@ impl CatchUp {
             },
             Self::CheckingHealth | Self::Waiting => false,
         }
+    }
+}
+
+/// Tells the cluster of this host's addresses, unless another supervisor runs the service here.
+fn report_setup(context: &mut Context<'_>) {
+    let Some(record) = &context.readings.record else { return };
+    let runs_here = record.running().is_some_and(|turn| turn.node == context.assignment.node);
+    if !runs_here && record.order != ServiceOrder::Removed {
+        context.effects.extend(condition_news(None, context).map(Effect::Report));
     }
 }
 

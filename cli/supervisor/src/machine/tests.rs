@@ -60,6 +60,7 @@ impl Run {
             ttl: TTL,
             name: None,
             stop_timeout: TTL,
+            setup: HostCondition::default(),
         };
         let (mut supervisor, mut action) = Supervisor::start(assignment);
         for number in 0..STOP_WITHIN * 2 {

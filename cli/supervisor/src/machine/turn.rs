@@ -8,17 +8,21 @@ use pickbox_host::exit::CliError;
 use pickbox_store::files::Index;
 use pickbox_store::services::{MoveFailure, ServiceOrder, TurnEnd, TurnReport};
 
+use super::care::{Assessment, Care, Remedy};
+use super::checks::Origin;
 use super::reports::Reports;
 use super::standby::Standby;
 use super::{
-    Action, Assignment, Context, Effect, Event, Outcome, Progress, Readings, Role, SendFailure,
-    Time, Transition,
+    Action, Assignment, Context, Effect, Event, Outcome, Readings, Role, SendFailure, Time,
+    Transition,
 };
 
 /// How long the last changes may take when the supervisor ends. The lock is renewed meanwhile.
 const LAST_FLUSH: Duration = Duration::from_mins(2);
 /// How long the changes may take before a move stops the service, and again afterwards.
 const MOVE_FLUSH: Duration = Duration::from_mins(1);
+/// How long a service that may hang has to stop, if its own limit is not shorter.
+const HUNG_STOP: Duration = Duration::from_secs(20);
 /// The time for the answer of a flush that has timed out.
 const ANSWER: Duration = Duration::from_secs(3);
 /// The pause between two looks at the last flush.
@@ -35,8 +39,13 @@ const KILLED: u8 = 137;
 pub(super) struct Turn {
     stage: Stage,
     reports: Reports,
-    /// The crashes before a failed move has started the service again.
+    care: Care,
+    /// The latest one. It stays while the service stops.
+    assessment: Assessment,
+    /// The failures that the manager of the service does not count: those before its last start, and failed checks.
     former_crashes: u32,
+    /// Whether they include that this start does not work.
+    has_counted_start: bool,
     started_at: Option<Time>,
     /// Whether the service has outlasted its start without a failure.
     has_worked: bool,
@@ -49,11 +58,14 @@ pub(super) struct Turn {
 enum Stage {
     #[default]
     StartingGuard,
+    TakingAddresses,
     Running,
     /// The processes that are left of the service are being ended.
     Ending(Result<ExitStatus, CliError>),
     /// The same, because the lock is running out.
     Abandoning,
+    /// The addresses are being removed, after `Ending` with this result, or else after `Abandoning`.
+    DroppingAddresses(Option<Result<ExitStatus, CliError>>),
     Flushing {
         end: Result<ExitStatus, CliError>,
         until: Time,
@@ -66,14 +78,17 @@ enum Stage {
 #[derive(Clone, Copy, Debug)]
 struct Stop {
     reason: Reason,
-    /// When it is killed.
-    deadline: Time,
+    /// When it was asked, and how long it has until it is killed.
+    since: Time,
+    limit: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reason {
     Signal,
     Order,
+    /// Its check has kept failing, so it starts again.
+    Check,
     /// The move that the entry with this index has ordered.
     Move(Index),
 }
@@ -82,23 +97,33 @@ impl Turn {
     pub(super) fn begin(context: &mut Context<'_>) -> Transition {
         let Assignment { node, path, .. } = context.assignment;
         context.announce(format!("{node} is the writer of {path} now, and starts the service."));
-        Self::default().enter(Stage::StartingGuard, Action::StartGuard)
+        let turn = Self { care: Care::new(context.readings), ..Self::default() };
+        turn.enter(Stage::StartingGuard, Action::StartGuard)
     }
 
     pub(super) fn step(mut self, event: Event, context: &mut Context<'_>) -> Transition {
         match (std::mem::take(&mut self.stage), event) {
             (Stage::StartingGuard | Stage::Ending(_), Event::Failed(error)) => {
-                self.flush(Err(error), context)
+                self.leave(Some(Err(error)), context)
             }
-            (Stage::StartingGuard, _) => {
+            (Stage::TakingAddresses | Stage::Running, Event::Failed(error)) => self.end(Err(error)),
+            (Stage::TakingAddresses | Stage::Running, Event::Overdue) => {
+                self.enter(Stage::Abandoning, Action::EndService)
+            }
+            (Stage::StartingGuard, _) if has_addresses(context) => self
+                .enter(Stage::TakingAddresses, Action::TakeAddresses(safe_until(context.readings))),
+            (Stage::StartingGuard | Stage::TakingAddresses, _) => {
                 self.enter(Stage::Running, Action::StartService(safe_until(context.readings)))
             }
             (Stage::Running, Event::Exited(status)) => self.end(Ok(status)),
-            (Stage::Running, Event::Failed(error)) => self.end(Err(error)),
-            (Stage::Running, Event::Overdue) => self.enter(Stage::Abandoning, Action::EndService),
             (Stage::Running, _) => self.watch(context),
-            (Stage::Abandoning, _) => abandon(context),
-            (Stage::Ending(end), _) => self.flush(end, context),
+            (Stage::Abandoning, _) => self.leave(None, context),
+            (Stage::Ending(end), _) if self.reason(context.readings) == Some(Reason::Check) => {
+                self.start_again(&end, context)
+            }
+            (Stage::Ending(end), _) => self.leave(Some(end), context),
+            (Stage::DroppingAddresses(None), _) => abandon(context),
+            (Stage::DroppingAddresses(Some(end)), _) => self.flush(end, context),
             (Stage::Flushing { end, until }, _) => match flush_result(until, context.readings) {
                 Some(sent) => self.conclude(end, sent, context),
                 None => self.enter(Stage::Flushing { end, until }, Action::Rest(LOOK_EVERY)),
@@ -115,36 +140,105 @@ impl Turn {
         self.enter(Stage::Ending(end), Action::EndService)
     }
 
+    /// No process of the service is left. Without an `end`, the lock is running out.
+    fn leave(
+        self,
+        end: Option<Result<ExitStatus, CliError>>,
+        context: &mut Context<'_>,
+    ) -> Transition {
+        match end {
+            _ if has_addresses(context) => {
+                self.enter(Stage::DroppingAddresses(end), Action::DropAddresses)
+            }
+            Some(end) => self.flush(end, context),
+            None => abandon(context),
+        }
+    }
+
+    fn start_again(
+        self,
+        end: &Result<ExitStatus, CliError>,
+        context: &mut Context<'_>,
+    ) -> Transition {
+        let readings = context.readings;
+        let is_for_check = self.reason(readings) == Some(Reason::Check);
+        let Self { reports, mut care, former_crashes, .. } = self;
+        let is_clean = end.as_ref().is_ok_and(|it| it.success() || is_by_stop_signal(*it));
+        care.restart(
+            if is_clean { Origin::Clean } else { Origin::Unknown },
+            is_for_check,
+            readings.now,
+        );
+        let former_crashes = former_crashes.saturating_add(readings.progress.crashes);
+        let again = Self { reports, care, former_crashes, ..Self::default() };
+        again.enter(Stage::StartingGuard, Action::StartGuard)
+    }
+
     fn watch(mut self, context: &mut Context<'_>) -> Transition {
         let Readings { now, progress, .. } = *context.readings;
-        let stop_timeout = context.assignment.stop_timeout;
         if progress.has_started && progress.crashes == 0 {
             self.has_worked |= now >= *self.started_at.get_or_insert(now) + EARLY;
         }
         match self.stop {
-            Some(stop) if now >= stop.deadline => {
-                return self.end(Err(CliError::Cluster(format!(
-                    "The service was killed, because it had not stopped after {} s. If it needs longer, pass \
-                     --stop-timeout.",
-                    stop_timeout.as_secs()
-                ))));
+            Some(Stop { since, limit, .. }) if now >= since.saturating_add(limit) => {
+                return self.kill(limit, context);
             }
-            Some(_) => {}
+            Some(_) => self.assessment.remedy = None,
             None => {
-                let deadline = now.saturating_add(stop_timeout);
-                self.stop = self.reason_to_stop(context).map(|reason| Stop { reason, deadline });
-                // A signal was passed on already.
-                if self.stop.is_some_and(|stop| stop.reason != Reason::Signal) {
-                    context.announce(
-                        "stopping the service, as `pickbox service` has asked.".to_owned(),
-                    );
-                    context.effects.push(Effect::StopService);
-                }
+                self.assessment = self.care.assess(context.assignment, context.readings);
+                self.consider_stop(context);
             }
         }
-        let crashes = self.former_crashes.saturating_add(progress.crashes);
-        self.reports.update(Progress { crashes, ..progress }, context);
+        self.report(context);
         self.enter(Stage::Running, Action::WatchService(safe_until(context.readings)))
+    }
+
+    fn report(&mut self, context: &mut Context<'_>) {
+        let crashes = self.former_crashes.saturating_add(context.readings.progress.crashes);
+        self.reports.update(crashes, &self.assessment, context);
+    }
+
+    fn count_failed_start(&mut self) {
+        if !std::mem::replace(&mut self.has_counted_start, true) {
+            self.former_crashes = self.former_crashes.saturating_add(1);
+        }
+    }
+
+    fn kill(mut self, limit: Duration, context: &mut Context<'_>) -> Transition {
+        if context.assignment.setup.has_check {
+            // From this, the next writer knows that the service has to recover.
+            self.count_failed_start();
+            self.report(context);
+        }
+        let advice =
+            if self.assessment.may_hang { "" } else { " If it needs longer, pass --stop-timeout." };
+        let text = format!(
+            "The service was killed, because it had not stopped after {} s.{advice}",
+            limit.as_secs()
+        );
+        self.end(Err(CliError::Cluster(text)))
+    }
+
+    fn consider_stop(&mut self, context: &mut Context<'_>) {
+        let Assessment { may_hang, has_failed_here, .. } = self.assessment;
+        let reason = self.reason_to_stop(context);
+        if has_failed_here || reason == Some(Reason::Check) {
+            self.count_failed_start();
+        }
+        let Some(reason) = reason else { return };
+        let usual = context.assignment.stop_timeout;
+        let limit = if may_hang { usual.min(HUNG_STOP) } else { usual };
+        self.stop = Some(Stop { reason, since: context.readings.now, limit });
+        // A signal was passed on already.
+        if reason != Reason::Signal {
+            context.announce(match (&self.assessment.remedy, &self.assessment.ailment) {
+                (Some(_), Some(ailment)) => {
+                    format!("stopping the service, because {}.", ailment.text)
+                }
+                _ => "stopping the service, as `pickbox service` has asked.".to_owned(),
+            });
+            context.effects.push(Effect::StopService);
+        }
     }
 
     fn reason_to_stop(&mut self, context: &mut Context<'_>) -> Option<Reason> {
@@ -153,17 +247,17 @@ impl Turn {
             // Nothing is sent ahead: if all hosts are shutting down, the service needs what time the lock has left.
             return Some(Reason::Signal);
         }
-        let record = readings.record.as_ref()?;
         // An older record may still have the order that has brought the service here.
-        if record.running()?.token != readings.lock.as_ref()?.token {
-            return None;
-        }
-        match record.order {
-            ServiceOrder::Stop => Some(Reason::Order),
-            ServiceOrder::Move { index, .. } if !self.reports.has_refused(index) => {
-                self.prepare_move(index, context).then_some(Reason::Move(index))
+        let token = readings.lock.as_ref().map(|it| it.token);
+        let record = readings.record.as_ref().filter(|it| it.running().map(|it| it.token) == token);
+        match record.map(|it| &it.order) {
+            Some(ServiceOrder::Stop) => Some(Reason::Order),
+            Some(&ServiceOrder::Move { index, .. }) if !self.reports.has_refused(index) => {
+                // Sending ahead only shortens the time without a service, and that has begun already.
+                let is_down = self.assessment.ailment.as_ref().is_some_and(|it| it.is_failure);
+                (is_down || self.prepare_move(index, context)).then_some(Reason::Move(index))
             }
-            _ => None,
+            _ => (self.assessment.remedy == Some(Remedy::Restart)).then_some(Reason::Check),
         }
     }
 
@@ -188,6 +282,7 @@ impl Turn {
             failure.text
         ));
         self.reports.refuse_move(order, failure.kind);
+        self.care.note_failed_move(context.readings.now);
     }
 
     fn flush(self, end: Result<ExitStatus, CliError>, context: &mut Context<'_>) -> Transition {
@@ -213,14 +308,12 @@ impl Turn {
         let how = match (self.reason(readings), &sent) {
             (Some(Reason::Move(order)), Err(failure)) if lock.is_some() => {
                 self.refuse_move(order, failure, context);
-                let former_crashes = self.former_crashes.saturating_add(readings.progress.crashes);
-                let again = Self { reports: self.reports, former_crashes, ..Self::default() };
-                return again.enter(Stage::StartingGuard, Action::StartGuard);
+                return self.start_again(&end, context);
             }
             (Some(Reason::Move(_)), _) => TurnEnd::Moved,
             (Some(Reason::Order), _) => TurnEnd::Stopped,
             (Some(Reason::Signal), _) => TurnEnd::Terminated,
-            (None, _) => self.own_end(end.as_ref().ok().copied(), readings),
+            (Some(Reason::Check) | None, _) => self.own_end(end.as_ref().ok().copied(), readings),
         };
         let report = TurnReport::Ended { how, is_sent: sent.is_ok() };
         let result = result_of(end, sent, context);
@@ -250,6 +343,10 @@ impl Turn {
             _ => TurnEnd::FailedToStart(code),
         }
     }
+}
+
+fn has_addresses(context: &Context<'_>) -> bool {
+    !context.assignment.setup.addresses.is_empty()
 }
 
 fn safe_until(readings: &Readings) -> Time {

@@ -85,8 +85,10 @@ impl Reach {
         let Ok(processes) = self.prepare(&run) else { return PauseResult::default() };
         self.announce(&processes);
         let (start, is_empty) = (clock::now(), processes.is_empty());
+        self.run.lock().paused_since = Some(start);
         let is_whole = self.hold(&run, processes, secure) == Ok(true);
         let length = if is_empty { Duration::ZERO } else { clock::now().duration_since(start) };
+        self.run.lock().end_pause(length);
         let was_complete = self.census.was_complete(&run.extent.unwrap_or_default());
         let is_whole = is_whole && was_complete && self.run.lock().starts == run.starts;
         let before = self.pause_max();

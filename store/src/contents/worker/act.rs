@@ -101,10 +101,11 @@ impl ContentWorker {
             OfferedFile::Live(path) | OfferedFile::Cut { path, copy: None } => {
                 LiveFile::open(&self.parts.folder, path, expect)
             }
-            OfferedFile::Draft(name)
-            | OfferedFile::Staged(name)
-            | OfferedFile::Cut { copy: Some(name), .. } => {
+            OfferedFile::Draft(name) | OfferedFile::Staged(name) => {
                 LiveFile::open_in(&self.parts.staging, name, expect)
+            }
+            OfferedFile::Cut { copy: Some(copy), .. } => {
+                LiveFile::expecting(copy.open(&self.parts.staging), expect)
             }
         };
         match opened {

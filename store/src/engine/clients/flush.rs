@@ -50,7 +50,7 @@ impl Engine {
     /// Accepts a flush.
     pub(in crate::engine) fn flush(&mut self, request: Request, below: RelPath, timeout_ms: u64) {
         self.is_short_of_space();
-        if let Some(refusal) = self.halted_answer(Activity::Barrier) {
+        if let Some(refusal) = self.halted_answer(Activity::Flush) {
             (request.reply)(refusal);
         } else if let Some(refusal) = self.unreported_answer(&below) {
             (request.reply)(refusal);
@@ -363,7 +363,7 @@ impl Engine {
 
     /// Ends the flushes that have waited too long, with the reason.
     pub(in crate::engine) fn flushes_tick(&mut self) -> Result<(), Fatal> {
-        if let Some(refusal) = self.halted_answer(Activity::Barrier) {
+        if let Some(refusal) = self.halted_answer(Activity::Flush) {
             self.give_up_flushes(&refusal);
         }
         if self.has_no_leader_for(NO_LEADER_MS) {

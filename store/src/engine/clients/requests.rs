@@ -99,9 +99,10 @@ impl Engine {
 
     /// Queues a write for the next proposal.
     pub(in crate::engine) fn take_write(&mut self, write: ApiWrite) {
-        // A pause must not cost a running command its lock, nor keep a service from being stopped.
+        // These halts must not cost a running command its lock, nor keep a service from being stopped.
+        let is_mild = |halt| matches!(halt, Halt::Paused | Halt::OnReserve);
         let is_exempt = (write.keeps_lock() || matches!(write.op, Op::Service(_)))
-            && self.gates().check(Activity::Write) == Err(Halt::Paused);
+            && self.gates().stopping(Activity::Write).all(is_mild);
         if let Some(refusal) = self.halted_answer(Activity::Write).filter(|_| !is_exempt) {
             self.end_write(write, refusal);
             return;

@@ -64,6 +64,7 @@ impl Engine {
         let ((done, result), ring, is_cancelled) =
             (bounded(1), self.cuts.bell.ring.clone(), Arc::<AtomicBool>::default());
         let copier = Copier::new(staging, self.cuts.next_number(), is_cancelled.clone());
+        let copier = if self.waits_for_space() { copier.into_memory() } else { copier };
         // Nobody takes the result of a cancelled job, and a bell that is ringing already is enough.
         self.in_background(move || {
             done.send(work(folder, copier)).is_ok() && ring.try_send(()).is_ok()
@@ -80,6 +81,7 @@ impl Engine {
             if self.disk.folder.is_simulated() { IN_PLACE_BYTES_MIN } else { EXTENDED_BYTES_MIN };
         let has_changed_again = matches!(entry.bytes, DraftBytes::Wanted(Some(_)));
         match service.supervisor.open.get(&stat.ino).map(|it| it.access) {
+            None if self.waits_for_space() && stat.size > 0 => Method::InPlace,
             _ if stat.size < IN_PLACE_BYTES_MIN => Method::Copy,
             None if is_worth_a_risk && is_finished || service.lacks_room() => Method::InPlace,
             Some(WriteAccess::Appends) if is_worth_a_risk && stat.size >= extended_min => {

@@ -3,9 +3,10 @@
 use crate::files::Index;
 
 use crate::content_id::ContentId;
+use crate::contents::CutCopy;
 use crate::files::Step;
 use crate::folder::Stat;
-use crate::name::{Name, RelPath};
+use crate::name::RelPath;
 use crate::op::{Incoming, Op};
 use crate::record::Attributes;
 
@@ -33,8 +34,8 @@ pub(in crate::engine) enum CutContent {
 /// A file that is not hashed yet.
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct CutFile {
-    /// The name of its copy in staging, which stays until the cut has ended. `None`: it is read at its path.
-    pub(in crate::engine) copy: Option<Name>,
+    /// Its copy, which stays until the cut has ended. `None`: it is read at its path.
+    pub(in crate::engine) copy: Option<CutCopy>,
     /// Of the copy, or else of the file.
     pub(in crate::engine) stat: Stat,
     pub(in crate::engine) attributes: Attributes,

@@ -201,7 +201,7 @@ impl Engine {
                     Some(bytes.clone()),
                 );
             }
-            (Some((SecuredBytes::Copy(copy), _)), _) => (Some(copy.name.clone()), copy.stat),
+            (Some((SecuredBytes::Copy(copy), _)), _) => (Some(copy.place.clone()), copy.stat),
             (Some((SecuredBytes::InPlace, stat)), _) => (None, stat),
             (_, Some(origin))
                 if !entry.has_new_bytes()

@@ -6,8 +6,11 @@ use crate::engine::state::Engine;
 use crate::folder;
 use crate::node_status::DiskSpace;
 
+/// The most bytes of small contents from other hosts that a node on its reserve keeps in memory.
+const RESERVE_INCOMING_BYTES: usize = 64 << 20;
+
 impl Engine {
-    /// Whether the disk is too full to go on. Asks the file system, which takes about a microsecond.
+    /// Whether the disk is too full to write to it. Asks the file system, which takes about a microsecond.
     pub fn is_short_of_space(&mut self) -> bool {
         let free = self.room();
         // Each call retries the writes that the disk refused.
@@ -31,7 +34,32 @@ impl Engine {
             }
         }
         self.disk.space.update(free, short);
+        self.index.spare_disk(short);
+        let is_writer = self.has_turn_to_finish();
+        if is_writer && !short {
+            self.rows.keep_reserve();
+        }
+        self.disk.space.is_on_reserve = short && is_writer && self.has_reserve();
         short
+    }
+
+    /// The same, unless the node is on its reserve: whether it takes no events but requests.
+    pub fn has_to_stall(&mut self) -> bool {
+        self.is_short_of_space();
+        self.is_stalled()
+    }
+
+    /// That answer, as of the last check.
+    #[must_use]
+    pub fn is_stalled(&self) -> bool {
+        self.waits_for_space() && !self.disk.space.is_on_reserve
+    }
+
+    fn has_reserve(&mut self) -> bool {
+        self.is_live()
+            && self.rows.write_notes().is_ok()
+            && !self.index.needs_disk()
+            && self.inbound.incoming.total < RESERVE_INCOMING_BYTES
     }
 
     fn room(&self) -> Room {
@@ -55,7 +83,7 @@ impl Engine {
         room
     }
 
-    /// Whether the engine pauses for want of space, as of the last check.
+    /// Whether the disk is too full to write to it, as of the last check.
     #[must_use]
     pub fn waits_for_space(&self) -> bool {
         self.disk.space.is_short()

@@ -3,6 +3,10 @@
 //! After a failed write the index cannot be used any more (docs/internals/decisions/disk.md). So below [`LOW`] the engine
 //! applies, places, proposes and examines nothing, until there is [`ENOUGH`] again. Meanwhile the log continues and
 //! requests are answered. A disk without free inodes counts as full.
+//!
+//! The writer of a service has to renew its lock and send the last changes, or the service could not move. So it goes on
+//! *on its reserve*: the journal and the log have their space already, and the pages of the index and the copies for cuts
+//! stay in memory. It places nothing and makes no checkpoint. It pauses like any other node when one of these runs out.
 
 use crate::contents::history::KEPT_FREE;
 use crate::contents::staging::LEFT_BYTES;
@@ -30,6 +34,7 @@ const WINDOW_MS: u64 = 60_000;
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Space {
     short: bool,
+    pub(super) is_on_reserve: bool,
     free: Option<Room>,
     pub(super) log_limiter: ErrorLimiter,
     /// The free space that a test simulates, in bytes and in files.
@@ -43,7 +48,7 @@ pub(in crate::engine) struct Space {
 }
 
 impl Space {
-    /// Whether the engine pauses.
+    /// Whether the engine pauses, or is on its reserve.
     pub(super) fn is_short(&self) -> bool {
         self.short
     }
@@ -66,9 +71,12 @@ impl Space {
         } else {
             format!("is full ({bytes} bytes are free, {} are needed)", ENOUGH.bytes)
         };
-        Some(format!(
-            "the disk {what}: replication is stopped on this host until you free some space"
-        ))
+        let state = if self.is_on_reserve {
+            "this host only sends changes"
+        } else {
+            "replication is stopped on this host"
+        };
+        Some(format!("the disk {what}: {state} until you free some space"))
     }
 }
 

@@ -35,7 +35,8 @@ impl Engine {
 
     fn wants_checkpoint(&self) -> bool {
         let changed = self.lifecycle.bytes_since_checkpoint > 0 || self.lifecycle.cut.is_some();
-        self.lifecycle.checkpoint.running.is_none() && self.is_live() && changed
+        let is_able = self.is_live() && !self.waits_for_space();
+        self.lifecycle.checkpoint.running.is_none() && is_able && changed
     }
 
     /// Asks for a checkpoint after this time. A later call replaces the request.

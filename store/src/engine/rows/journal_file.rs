@@ -11,12 +11,17 @@ use crate::time::Time;
 /// The longest journal that is read. A checkpoint comes long before a journal is so long.
 const JOURNAL_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
 
+/// The space that a writer keeps for further notes. It lasts for hours of lock renewals, or for cuts of 20,000 files.
+const RESERVE_BYTES: u64 = 8 << 20;
+
 /// The open journal.
 #[derive(Debug)]
 pub(in crate::engine) struct JournalFile {
     file: File,
     /// Bytes written.
     len: u64,
+    /// It has blocks up to here.
+    reserved: u64,
     number: u64,
     /// When the last former journal was written.
     former_written: Option<Time>,
@@ -79,6 +84,7 @@ impl JournalFile {
         Ok(Self {
             file: state.create_new(&name)?,
             len: 0,
+            reserved: 0,
             number,
             former_written: None,
             #[cfg(test)]
@@ -121,6 +127,14 @@ impl JournalFile {
         let count = self.file.write_at(bytes, self.len)?;
         self.len += u64::try_from(count).unwrap_or(0);
         Ok(count)
+    }
+
+    /// Takes space for later notes, so that another program cannot. Without it, a full disk only stops the node sooner.
+    pub(in crate::engine) fn keep_reserve(&mut self) {
+        if self.reserved < self.len + RESERVE_BYTES {
+            self.reserved = self.len + RESERVE_BYTES + RESERVE_BYTES / 8;
+            let _ = self.file.reserve_ahead(self.len, self.reserved - self.len);
+        }
     }
 
     /// Begins the next journal.

@@ -113,6 +113,11 @@ impl Rows {
         self.journal.append(&mut self.notes)
     }
 
+    /// See [`JournalFile::keep_reserve`].
+    pub(super) fn keep_reserve(&mut self) {
+        self.journal.keep_reserve();
+    }
+
     pub(super) fn are_notes_written(&self) -> bool {
         self.notes.is_empty()
     }

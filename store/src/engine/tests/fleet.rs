@@ -15,6 +15,7 @@ use tempfile::TempDir;
 use crate::agreed::level::Level;
 use crate::breaker::HoldRule;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use crate::contents::CutCopy;
 use crate::contents::history::HistoryStore;
 use crate::contents::{ContentCommand, ContentEvent, FetchForm, OfferRequest, OfferedFile};
 use crate::engine::cluster::peer_codec::encode_node_status;
@@ -499,9 +500,12 @@ impl Fleet {
                         let dir = engine.disk.folder.dir(&parent);
                         dir.and_then(|dir| dir.read_small(&name, offer.expect.size))
                     }
+                    OfferedFile::Cut { copy: Some(CutCopy::Memory(file)), .. } => {
+                        Ok((file.stat().unwrap(), file.read_up_to(1 << 24).ok()))
+                    }
                     OfferedFile::Draft(name)
                     | OfferedFile::Staged(name)
-                    | OfferedFile::Cut { copy: Some(name), .. } => {
+                    | OfferedFile::Cut { copy: Some(CutCopy::Staged(name)), .. } => {
                         engine.disk.staging.read_small(name, offer.expect.size)
                     }
                 };

@@ -64,6 +64,14 @@ impl Engine {
         self.next_tick(has_attempts || self.unsent_turns().next().is_some())
     }
 
+    /// Whether the last turn of a service is this node's, and still has changes to send or a lock to release.
+    pub(in crate::engine) fn has_turn_to_finish(&self) -> bool {
+        let records = self.index.services().all().iter();
+        let own = records.filter(|it| self.writers.own.contains(&it.directory));
+        own.filter_map(|it| it.turns.last())
+            .any(|turn| !turn.is_sent || self.index.locks().get(turn.token).is_some())
+    }
+
     fn unsent_turns(&self) -> impl Iterator<Item = (Index, &RelPath)> {
         self.index.services().all().iter().filter_map(|record| {
             let turn = record.unsent()?;

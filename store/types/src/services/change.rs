@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{HostTrouble, MoveFailure, Notice, ServiceParts, TurnEnd};
+use super::{HostCondition, HostTrouble, MoveFailure, Notice, ServiceParts, TurnEnd};
 use crate::cuts::CutMode;
 use crate::files::Index;
 use crate::level::Level;
@@ -58,13 +58,15 @@ pub enum ServiceAction {
     Define(Box<ServiceParts>),
     /// What the supervisor of this host has found, if anything.
     Notice(Option<Notice>),
+    /// The condition on this host.
+    Condition(Box<HostCondition>),
 }
 
 impl ServiceAction {
     /// The lowest level that knows it.
     #[must_use]
     pub fn level(&self) -> Level {
-        if matches!(self, Self::Define(_) | Self::Notice(_)) {
+        if matches!(self, Self::Define(_) | Self::Notice(_) | Self::Condition(_)) {
             Level::DEFAULTS
         } else {
             Level::SERVICES

@@ -1,6 +1,7 @@
 //! What a service consists of, and what its hosts have to say about it. The log has both from level 11 on.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
@@ -59,9 +60,43 @@ impl Notice {
     /// One whose text fits into the log.
     #[must_use]
     pub fn new(text: &str, is_bar: bool) -> Self {
-        let mut text = text.replace(char::is_control, " ");
-        text.truncate(text.floor_char_boundary(NOTICE_BYTES_MAX));
-        Self { text, is_bar }
+        Self { text: one_line(text), is_bar }
+    }
+}
+
+fn one_line(text: &str) -> String {
+    let mut text = text.replace(char::is_control, " ");
+    text.truncate(text.floor_char_boundary(NOTICE_BYTES_MAX));
+    text
+}
+
+/// How a host has set a service up, and how that fares there. It is only shown and compared: no host acts on the
+/// addresses of another one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HostCondition {
+    /// The addresses that the host takes with the service.
+    pub addresses: BTreeSet<IpAddr>,
+    /// Whether it checks that the service answers. The command stays on the host, since it may have a password.
+    pub has_check: bool,
+    /// What is wrong with the running service. It ends with the turn.
+    pub ailment: Option<Ailment>,
+}
+
+/// What is wrong with a service on its writer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ailment {
+    /// What it is, and what follows.
+    pub text: String,
+    /// Whether the service cannot do its job. Otherwise it is only slow.
+    pub is_failure: bool,
+}
+
+impl Ailment {
+    /// One whose text fits into the log.
+    #[must_use]
+    pub fn new(text: &str, is_failure: bool) -> Self {
+        Self { text: one_line(text), is_failure }
     }
 }
 
@@ -73,20 +108,37 @@ pub struct ServiceDetails {
     pub parts: ServiceParts,
     /// What the supervisors have found, by node.
     pub notices: BTreeMap<String, Notice>,
+    /// The conditions that differ from the default, by node.
+    pub conditions: BTreeMap<String, HostCondition>,
 }
 
 impl ServiceDetails {
+    /// The condition on a node.
+    #[must_use]
+    pub fn condition_on(&self, node: &str) -> HostCondition {
+        self.conditions.get(node).cloned().unwrap_or_default()
+    }
+
+    /// The writer and its ailment, if it has one.
+    #[must_use]
+    pub fn ailment(&self) -> Option<(&str, &Ailment)> {
+        self.conditions.iter().find_map(|(node, it)| Some((node.as_str(), it.ailment.as_ref()?)))
+    }
+
     /// Why the supervisor of a node refuses to stand by, if it has said so.
     #[must_use]
     pub fn bar_on(&self, node: &str) -> Option<&str> {
         self.notices.get(node).filter(|it| it.is_bar).map(|it| it.text.as_str())
     }
 
-    /// Drops the notices that the record has outdated. Returns whether anything is left.
+    /// Drops what the record has outdated. Returns whether anything is left.
     pub(super) fn follow(&mut self, record: &ServiceRecord) -> bool {
-        self.notices.retain(|node, notice| {
-            let runs_there = record.running().is_some_and(|turn| turn.node == *node);
-            record.hosts.contains_key(node) && notice.is_bar != runs_there
+        let runs_on = |node: &String| record.running().is_some_and(|turn| turn.node == *node);
+        self.notices
+            .retain(|node, it| record.hosts.contains_key(node) && it.is_bar != runs_on(node));
+        self.conditions.retain(|node, it| {
+            it.ailment.take_if(|_| !runs_on(node));
+            record.hosts.contains_key(node) && *it != HostCondition::default()
         });
         *self != Self::default()
     }

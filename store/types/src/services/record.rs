@@ -488,7 +488,10 @@ impl ServiceRecord {
                 }
             }
             // These change its details.
-            (ServiceAction::Define(_) | ServiceAction::Notice(_), _) => {}
+            (
+                ServiceAction::Define(_) | ServiceAction::Notice(_) | ServiceAction::Condition(_),
+                _,
+            ) => {}
             (ServiceAction::Leave, _) => self.forget_host(entry.node),
             (ServiceAction::Forget(node), _) => self.forget_host(node),
             (ServiceAction::NoReaders(true), _) => {

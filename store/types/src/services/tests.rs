@@ -234,7 +234,7 @@ fn a_notice_lasts_while_its_host_keeps_its_role_and_the_records_are_stored_as_be
     assert_eq!(details(&log).notices.keys().collect::<Vec<_>>(), ["a", "b"]);
     assert_eq!(postcard::to_allocvec(&log.services).unwrap(), stored);
     log.claim("b");
-    assert_eq!(details(&log), ServiceDetails { parts, notices: BTreeMap::new() });
+    assert_eq!(details(&log), ServiceDetails { parts, ..ServiceDetails::default() });
     let large =
         ServiceParts { data: ["a".repeat(SERVICES_BYTES_MAX)].into(), ..ServiceParts::default() };
     assert_eq!(log.act("a", ServiceAction::Define(Box::new(large))), Err(ServiceRefusal::TooMany));

@@ -6,7 +6,9 @@ use pickbox_raft::core::ids::Index;
 use pickbox_store::content_id::{ContentId, INLINE_BYTES_MAX};
 use pickbox_store::contents::history::HistoryObject;
 use pickbox_store::contents::staging::staged_name;
-use pickbox_store::contents::{ContentCommand, ContentEvent, FetchForm, OfferRequest, OfferedFile};
+use pickbox_store::contents::{
+    ContentCommand, ContentEvent, CutCopy, FetchForm, OfferRequest, OfferedFile,
+};
 use pickbox_store::engine::Event;
 use pickbox_store::folder::{FolderError, NewFile, Properties, Stat};
 use pickbox_store::scrub::{ScrubKind, ScrubReport};
@@ -88,9 +90,12 @@ impl Host {
                 let _ = dir.open_read(&name)?.sync_data();
                 dir.read_small(&name, offer.expect.size)
             }
+            OfferedFile::Cut { copy: Some(CutCopy::Memory(file)), .. } => {
+                Ok((offer.expect, file.read_up_to(1 << 24).ok()))
+            }
             OfferedFile::Draft(name)
             | OfferedFile::Staged(name)
-            | OfferedFile::Cut { copy: Some(name), .. } => {
+            | OfferedFile::Cut { copy: Some(CutCopy::Staged(name)), .. } => {
                 self.fs.folder("state/staging")?.root().read_small(name, offer.expect.size)
             }
         }

@@ -13,7 +13,7 @@ use pickbox_host::exit::CliError;
 use pickbox_store::files::{FileAnswer, FileQuery};
 use pickbox_store::node_status::NodeStatus;
 use pickbox_store::requests::{self, Answer, Freshness, PeerReport, Query, Scope};
-use pickbox_store::services::{ServiceAction, ServiceChange, ServiceRecord};
+use pickbox_store::services::{ListedService, ServiceAction, ServiceChange, ServiceRecord};
 use pickbox_supervisor::machine::{MemberReading, Time};
 
 use super::directory;
@@ -112,12 +112,26 @@ impl System {
     }
 
     pub(super) async fn record(&self) -> Result<Option<ServiceRecord>, CliError> {
+        Ok(self.listed().await?.map(|it| it.record))
+    }
+
+    pub(super) async fn listed(&self) -> Result<Option<ListedService>, CliError> {
         match self.ask(Request::Services(Freshness::Local)).await? {
             Reply::Services(all) => {
-                Ok(all.into_iter().map(|it| it.record).find(|it| it.directory == directory()))
+                Ok(all.into_iter().find(|it| it.record.directory == directory()))
             }
             other => Err(unexpected(&other)),
         }
+    }
+
+    /// The standbys, without those that the status would drop.
+    pub(super) async fn standbys(&self) -> Result<Vec<String>, CliError> {
+        let answer = self.ask_engine(Query::Status, Freshness::Local).await?;
+        let Answer::Status(status) = answer else { return Err(unexpected(&answer)) };
+        let is_healthy = |node: &String| {
+            self.peers.borrow().iter().any(|it| it.name == *node && it.is_connected && !it.is_full)
+        };
+        Ok(status.writers.into_iter().flat_map(|it| it.standbys).filter(is_healthy).collect())
     }
 
     pub(super) async fn report(&self, action: ServiceAction) -> Result<(), CliError> {

@@ -12,10 +12,11 @@ use pickbox_store::name::Name;
 use pickbox_store::pattern::Pattern;
 use pickbox_store::requests::Scope;
 use pickbox_store::rules::RuleChange;
-use pickbox_store::services::{MoveFailure, ServiceAction, ServiceRecord};
+use pickbox_store::services::{ListedService, MoveFailure, ServiceAction};
 use pickbox_store::writers::standbys_path;
 use pickbox_supervisor::machine::{
-    Action, Assignment, Effect, Event, Next, Readings, SendFailure, Supervisor, Time,
+    Action, Assignment, CheckResult, Defect, Effect, Event, Health, Next, Readings, SendFailure,
+    Supervisor, Time,
 };
 
 use super::client::unexpected;
@@ -26,6 +27,7 @@ use super::program::Job;
 use super::system::System;
 
 const READ_EVERY: Duration = Duration::from_millis(250);
+const STATUS_EVERY: Duration = Duration::from_secs(3);
 const WATCH: Duration = Duration::from_millis(250);
 const REPORTS_MAX: usize = 16;
 const CATCH_UP: Duration = Duration::from_secs(30);
@@ -35,7 +37,8 @@ type Queue<T> = RefCell<VecDeque<T>>;
 
 /// The main thread of a supervisor.
 pub(super) async fn supervise(system: Rc<System>, assignment: Assignment) {
-    let mut driver = Driver { system: system.clone(), ..Driver::default() };
+    let has_care = assignment.setup.has_check;
+    let mut driver = Driver { system: system.clone(), has_care, ..Driver::default() };
     system.spawn(send_reports(system.clone(), driver.reports.clone()));
     let (mut supervisor, mut action) = Supervisor::start(assignment.clone());
     loop {
@@ -62,24 +65,41 @@ struct Driver {
     ticket: Option<Rc<HeldLock>>,
     pauser: Option<Rc<Pauser>>,
     reports: Rc<Queue<ServiceAction>>,
-    record: Option<ServiceRecord>,
+    listed: Option<ListedService>,
+    /// Whether the service has an address and a check.
+    has_care: bool,
+    check: Option<CheckResult>,
+    /// Those of the last status in this turn. The readings end when this is replaced.
+    standbys: Rc<RefCell<Vec<String>>>,
     /// The readings of the record during a turn. They end when this is replaced.
-    feed: Rc<Queue<Option<ServiceRecord>>>,
+    feed: Rc<Queue<Option<ListedService>>>,
     sent: Rc<RefCell<Option<Result<(), SendFailure>>>>,
 }
 
 impl Driver {
     fn readings(&mut self) -> Readings {
         if let Some(record) = self.feed.take().pop_back() {
-            self.record = record;
+            self.listed = record;
         }
+        if let Some(answers) = self.job.answers() {
+            let failure = (!answers || self.system.is_sick.get()).then(|| "fails".to_owned());
+            self.check = Some(CheckResult { began: self.system.now(), failure });
+        }
+        let health = Health {
+            check: self.check.clone(),
+            worked_at: Time::ZERO,
+            defect: self.system.defect.get().map(|kind| Defect { kind, text: format!("{kind:?}") }),
+            standbys: self.standbys.borrow().clone(),
+        };
         Readings {
             now: self.system.now(),
             lock: self.lock.as_deref().map(HeldLock::reading),
             ticket: self.ticket.as_deref().map(HeldLock::reading),
             is_told_to_stop: self.system.is_terminated.get(),
             is_terminated: self.system.is_terminated.get(),
-            record: self.record.clone(),
+            record: self.listed.as_ref().map(|it| it.record.clone()),
+            details: self.listed.as_ref().filter(|_| self.has_care).map(|it| it.details.clone()),
+            health,
             progress: self.job.progress(),
             sent: self.sent.borrow().clone(),
         }
@@ -92,7 +112,7 @@ impl Driver {
             Effect::ReleaseTicket => release(self.ticket.take()).await,
             Effect::ReleaseLock => {
                 release(self.lock.take()).await;
-                self.feed = Rc::default();
+                (self.feed, self.standbys) = Default::default();
                 self.pauser.take().iter().for_each(|pauser| pauser.end());
             }
             Effect::AbandonLock => self.lock.take().iter().for_each(|lock| lock.abandon()),
@@ -132,7 +152,7 @@ impl Driver {
             Action::Connect => system.connect()?,
             Action::KeepStopped => {}
             Action::Inspect => return Ok(Event::Inspected(None)),
-            Action::ReadRecord => self.record = system.record().await?,
+            Action::ReadRecord => self.listed = system.listed().await?,
             Action::Survey => return system.survey(node).await.map(Event::Members),
             Action::Report(token, report) => {
                 system.report(ServiceAction::Report(token, report)).await?;
@@ -160,8 +180,13 @@ impl Driver {
                 let pattern = Pattern::of_path(path).ok_or_else(|| unexpected(path))?;
                 system.ask(Request::ChangeRules(RuleChange::Claim(pattern, token))).await?;
                 system.spawn(follow_record(system.clone(), Rc::downgrade(&self.feed)));
+                if self.has_care {
+                    system.spawn(follow_standbys(system.clone(), Rc::downgrade(&self.standbys)));
+                }
             }
             Action::StartGuard => self.start_guard(*ttl).await,
+            Action::TakeAddresses(deadline) => system.address_until.set(deadline),
+            Action::DropAddresses => system.address_until.set(Time::ZERO),
             Action::StartService(deadline) => {
                 if !self.job.start(system.now(), deadline) {
                     return Ok(Event::Overdue);
@@ -193,6 +218,9 @@ impl Driver {
     }
 
     async fn watch(&self, deadline: Time) -> Event {
+        if self.has_care {
+            self.system.address_until.set(deadline);
+        }
         if !self.job.move_deadline(self.system.now(), deadline) {
             return Event::Overdue;
         }
@@ -221,13 +249,22 @@ async fn send_reports(system: Rc<System>, reports: Rc<Queue<ServiceAction>>) {
     }
 }
 
-async fn follow_record(system: Rc<System>, feed: Weak<Queue<Option<ServiceRecord>>>) {
+async fn follow_record(system: Rc<System>, feed: Weak<Queue<Option<ListedService>>>) {
     while feed.strong_count() > 0 {
-        if let Ok(record) = system.record().await
+        if let Ok(record) = system.listed().await
             && let Some(feed) = feed.upgrade()
         {
             feed.borrow_mut().push_back(record);
         }
         system.sleep(READ_EVERY).await;
+    }
+}
+
+async fn follow_standbys(system: Rc<System>, standbys: Weak<RefCell<Vec<String>>>) {
+    while standbys.strong_count() > 0 {
+        if let (Ok(found), Some(standbys)) = (system.standbys().await, standbys.upgrade()) {
+            standbys.replace(found);
+        }
+        system.sleep(STATUS_EVERY).await;
     }
 }

@@ -47,7 +47,7 @@ pub(super) const INTERRUPTIONS: [Incident; 12] = [
 ];
 
 /// The time for an election, a few requests and a start.
-const TAKEOVER: Duration = Duration::from_secs(10);
+pub(super) const TAKEOVER: Duration = Duration::from_secs(10);
 
 impl Site<'_> {
     /// Draws one of these incidents. Most happen where the service is.

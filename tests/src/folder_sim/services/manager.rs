@@ -5,7 +5,7 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use pickbox_store::engine::Event;
-use pickbox_supervisor::machine::{Assignment, Time};
+use pickbox_supervisor::machine::{Assignment, DefectKind, Time};
 
 use super::cuts::PauseFault;
 use super::driver::supervise;
@@ -37,6 +37,9 @@ pub(super) struct Manager {
     /// During a shutdown: how long the host will be off.
     downtime: Option<Duration>,
     pub(super) pause_fault: Option<PauseFault>,
+    /// Whether the check fails on this host.
+    pub(super) is_sick: bool,
+    pub(super) has_no_link: bool,
 }
 
 impl Manager {
@@ -52,6 +55,8 @@ impl Manager {
             daemon_at: Time::ZERO,
             downtime: None,
             pause_fault: None,
+            is_sick: false,
+            has_no_link: false,
         }
     }
 
@@ -70,6 +75,10 @@ impl Manager {
 
     pub(super) fn is_frozen(&self) -> bool {
         lock(&self.system.freezer).is_frozen()
+    }
+
+    pub(super) fn has_address(&self, now: Time) -> bool {
+        now < self.system.address_until.get()
     }
 
     pub(super) fn is_shutting_down(&self) -> bool {
@@ -124,7 +133,8 @@ impl Manager {
         }
         if self.threads.is_empty() && now >= self.supervisor_at.max(self.restart_at) {
             let has_cuts = world.features.has(Feature::Cuts);
-            self.system = Rc::new(System { has_cuts, ..System::default() });
+            let address_until = self.system.address_until.clone();
+            self.system = Rc::new(System { has_cuts, address_until, ..System::default() });
             self.threads.push(Box::pin(supervise(self.system.clone(), self.assignment.clone())));
         }
         Ok(())
@@ -142,6 +152,11 @@ impl Manager {
         }
         system.now.set(now);
         system.pause_fault.set(self.pause_fault);
+        system.is_sick.set(self.is_sick);
+        let is_full = self.assignment.setup.has_check && world.hosts[at].is_full();
+        system.defect.set(
+            is_full.then_some(DefectKind::Disk).or(self.has_no_link.then_some(DefectKind::Link)),
+        );
         system.has_daemon.set(!world.hosts[at].is_down());
         system.peers.replace(network.peers_of(world, at));
         let mut context = Context::from_waker(Waker::noop());

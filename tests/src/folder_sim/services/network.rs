@@ -105,6 +105,7 @@ impl Network {
                 id: it.id,
                 name: it.name(),
                 is_connected: is_open(at) && is_open(it.at),
+                is_full: it.is_full(),
             })
             .collect()
     }

@@ -34,6 +34,8 @@ pub(super) struct Job {
     /// The time of that SIGKILL; `None` before the start.
     deadline: Cell<Option<Time>>,
     is_terminated: Cell<bool>,
+    /// Whether it neither works nor obeys SIGTERM.
+    is_hung: Cell<bool>,
     progress: Cell<Progress>,
     status: Cell<Option<ExitStatus>>,
     pub(super) freezer: Shared<Freezer>,
@@ -63,6 +65,16 @@ impl Job {
 
     pub(super) fn terminate(&self) {
         self.is_terminated.set(true);
+    }
+
+    pub(super) fn set_hung(&self, is_hung: bool) {
+        self.is_hung.set(is_hung);
+    }
+
+    /// Whether it answers; `None` while it is paused.
+    pub(super) fn answers(&self) -> Option<bool> {
+        let is_well = self.is_running() && self.progress().has_started && !self.is_hung.get();
+        (!lock(&self.freezer).is_frozen()).then_some(is_well)
     }
 
     /// Sends SIGTERM now, and SIGKILL after the grace.
@@ -138,7 +150,7 @@ impl Program {
         if self.job.deadline.get().is_some_and(|deadline| now >= deadline) {
             self.job.exit(KILLED);
         }
-        if !self.job.is_running() || lock(&self.job.freezer).is_frozen() {
+        if !self.job.is_running() || self.job.is_hung.get() || lock(&self.job.freezer).is_frozen() {
             return Ok(());
         }
         if !self.is_stopping() && (self.job.is_terminated.get() || self.job.is_overdue(now)) {

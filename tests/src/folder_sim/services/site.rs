@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use pickbox_store::requests::{HoldChoice, Query, Scope};
-use pickbox_store::services::{ServiceAction, ServiceChange, ServiceOrder, ServiceState};
+use pickbox_store::services::{
+    HostCondition, ServiceAction, ServiceChange, ServiceOrder, ServiceState,
+};
 use pickbox_supervisor::machine::{Assignment, Time};
 
 use super::cuts::CutJudge;
@@ -48,12 +50,16 @@ pub(super) struct Site<'a> {
 impl<'a> Site<'a> {
     pub(super) fn new(world: &'a mut World) -> Self {
         let ttl = Duration::from_secs(world.random.pick(&[6, 10, 10]).unwrap_or(10));
+        let has_care = world.features.has(Feature::Care);
+        let addresses = has_care.then_some([10, 0, 0, 100].into()).into_iter().collect();
+        let setup = HostCondition { addresses, has_check: has_care, ailment: None };
         let assignment = |node| Assignment {
             node,
             path: directory(),
             ttl,
             name: Some("app".to_owned()),
             stop_timeout: STOP_TIMEOUT,
+            setup: setup.clone(),
         };
         let has_cuts = world.features.has(Feature::Cuts);
         if has_cuts {
@@ -182,12 +188,18 @@ impl<'a> Site<'a> {
 
     fn run_supervisor(&mut self, at: usize) -> Result<bool, String> {
         let has_asked = self.managers[at].schedule(self.world, &self.network)?;
+        self.check_addresses()?;
         if let Some(job) = self.managers[at].take_started() {
             self.world.tell_timed(&format!("host {at}: the service starts"));
             if let Some(other) = self.runs_on() {
                 return Err(format!(
                     "the service starts on host {at} while it runs on host {other}"
                 ));
+            }
+            if self.world.features.has(Feature::Care)
+                && !self.managers[at].has_address(self.world.now())
+            {
+                return Err(format!("the service starts on host {at} without its address"));
             }
             if let Some(judge) = &mut self.cuts {
                 judge.judge_start(self.world, at, &self.ledger)?;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use pickbox_raft::core::ids::NodeId;
 use pickbox_store::requests::Request;
-use pickbox_supervisor::machine::Time;
+use pickbox_supervisor::machine::{DefectKind, Time};
 
 use super::cuts::{Freezer, PauseFault};
 use super::program::Job;
@@ -25,6 +25,7 @@ pub(super) struct Peer {
     pub(super) id: NodeId,
     pub(super) name: String,
     pub(super) is_connected: bool,
+    pub(super) is_full: bool,
 }
 
 /// What the threads of one supervisor share with the world.
@@ -45,6 +46,11 @@ pub(super) struct System {
     pub(super) has_cuts: bool,
     pub(super) freezer: Shared<Freezer>,
     pub(super) pause_fault: Cell<Option<PauseFault>>,
+    pub(super) defect: Cell<Option<DefectKind>>,
+    /// Whether the check fails on this host, whatever the service does.
+    pub(super) is_sick: Cell<bool>,
+    /// When the kernel removes the address. This outlives the supervisor.
+    pub(super) address_until: Rc<Cell<Time>>,
     pub(super) said: RefCell<Vec<String>>,
 }
 

@@ -1,5 +1,7 @@
 //! A service that fails over: `docs/reference/failover.md`.
 
+mod addresses;
+mod ailing;
 mod cuts;
 mod jobs;
 mod late_writes;

@@ -35,11 +35,12 @@ fn refuse<T>(text: String) -> Result<T, CliError> {
 
 impl Addition {
     /// Refuses what would not work. Returns warnings.
-    pub(super) fn check(&self) -> Result<Vec<String>, CliError> {
+    pub(super) fn check(&mut self) -> Result<Vec<String>, CliError> {
         self.check_directory()?;
         self.check_cluster()?;
         self.check_role()?;
         self.check_named_things()?;
+        self.reach_plan = self.check_reach()?;
         let mut warnings = separate_services(&self.note.units.name, &self.members);
         if self.note.stage != Stage::Planned && self.known.is_none() {
             return Ok(warnings);
@@ -210,13 +211,10 @@ impl Addition {
 
     fn check_cluster(&self) -> Result<(), CliError> {
         let me = &self.status.node_id;
-        let own =
-            self.status.nodes.iter().find(|it| it.node_id == *me).and_then(|it| it.vitals.as_ref());
-        if own.is_some_and(|it| it.rules.level < Level::SERVICES) {
+        if self.level().is_some_and(|it| it < Level::SERVICES) {
             return refuse("The cluster cannot add services until its upgrade is finished. Upgrade all nodes, then run `pickbox finish-upgrade`.".to_owned());
         }
-        if !self.note.layout.parts.is_empty()
-            && own.is_some_and(|it| it.rules.level < Level::DEFAULTS)
+        if !self.note.layout.parts.is_empty() && self.level().is_some_and(|it| it < Level::DEFAULTS)
         {
             return refuse("A service can have only one unit and one directory until the upgrade is finished. Upgrade all nodes, then run `pickbox finish-upgrade`.".to_owned());
         }

@@ -4,6 +4,7 @@ mod checks;
 mod extension;
 mod placement;
 mod privacy;
+mod reach;
 mod request;
 pub(super) mod saved;
 mod steps;
@@ -24,9 +25,11 @@ use pickbox_host::installed::service_layout::DataMount;
 use pickbox_host::steps::Transcript;
 use pickbox_host::text::{duration, subject};
 use pickbox_setup::NodeService;
+use pickbox_store::agreed::level::Level;
 use pickbox_store::services::{ServiceAction, ServiceOrder, ServiceParts, ServiceRecord};
 use pickbox_supervisor::Members;
-use pickbox_supervisor::flags::{checked_ttl, max_pause};
+use pickbox_supervisor::addresses::ServiceAddress;
+use pickbox_supervisor::flags::{check_command, checked_ttl, max_pause};
 
 use self::placement::Placement;
 use self::request::Request;
@@ -35,7 +38,7 @@ use self::unit_check::CheckedUnits;
 use super::control::{TIMEOUT, after};
 use super::local::node::LocalNode;
 use super::local::note::{Note, Stage};
-use super::local::settings::{self, OwnFlags};
+use super::local::settings::{self, OwnFlags, Reach};
 use super::local::{self, data};
 use super::remove::{Intent, Removal};
 
@@ -70,6 +73,15 @@ pub(super) struct AddService {
     /// Can be repeated
     #[argh(option, arg_name = "path")]
     settings: Vec<String>,
+
+    /// an IPv4 or IPv6 address that moves with the service, such as 10.0.0.100/24; can be repeated
+    #[argh(option, arg_name = "address")]
+    address: Vec<ServiceAddress>,
+
+    /// a shell command that succeeds while the service answers, such as 'mariadb-admin ping'. If it keeps failing, the
+    /// service is restarted, and then moved
+    #[argh(option, arg_name = "command", from_str_fn(check_command))]
+    check: Option<String>,
 
     /// how long the other hosts wait for this one if it fails (default 10s)
     #[argh(option, arg_name = "duration", from_str_fn(duration::seconds))]
@@ -129,6 +141,12 @@ struct Addition {
     role: Role,
     /// The text of the supervisor's settings.
     settings: String,
+    /// The text that they had, once the supervisor is started again for the new one.
+    former_settings: Option<String>,
+    /// Whether the service was stopped for that, and has to be started.
+    has_halted: bool,
+    /// The lines of the plan about its addresses and its check.
+    reach_plan: Vec<String>,
     /// Whether the first host takes the data that is in the folder already, from a backup.
     is_restored: bool,
     /// Whether the admin has passed `--folder`.
@@ -150,8 +168,11 @@ impl AddService {
         for warning in warnings {
             transcript.warn(warning);
         }
-        let (units, restarts) = (&addition.note.units, addition.known.is_some());
-        if self.flags() != OwnFlags::default() && units.is_supervised(&addition.host) && !restarts {
+        let (units, restarts) =
+            (&addition.note.units, addition.known.is_some() || addition.changes_reach());
+        let has_others =
+            OwnFlags { reach: Reach::default(), ..self.flags() } != OwnFlags::default();
+        if has_others && units.is_supervised(&addition.host) && !restarts {
             transcript.warn(format!(
                 "a changed --ttl, --no-cuts or --max-pause applies when {} is restarted.",
                 units.supervisor()
@@ -170,13 +191,14 @@ impl AddService {
             settings: set(&self.settings),
         };
         let placement = Placement::find(name, &Request::of(&Host::real(), name, &given)?, shared)?;
-        let settings = settings::text(name, &placement.note.place(), self.flags());
+        let settings = settings::text(name, &placement.note.place(), &self.flags());
         let addition = Addition::new(placement, settings, self.timeout)?;
         Ok(Addition { is_folder_chosen: shared.chooses_node(), ..addition })
     }
 
     fn flags(&self) -> OwnFlags {
-        OwnFlags { ttl: self.ttl, no_cuts: self.no_cuts, max_pause: self.max_pause }
+        let reach = Reach { addresses: self.address.clone(), check: self.check.clone() };
+        OwnFlags { reach, ttl: self.ttl, no_cuts: self.no_cuts, max_pause: self.max_pause }
     }
 }
 
@@ -212,10 +234,19 @@ impl Addition {
             checked,
             role,
             settings,
+            former_settings: None,
+            has_halted: false,
+            reach_plan: Vec::new(),
             is_restored: false,
             is_folder_chosen: false,
             timeout,
         })
+    }
+
+    /// The level of the cluster, if this host's node has told it.
+    fn level(&self) -> Option<Level> {
+        let own = self.status.nodes.iter().find(|it| it.node_id == self.status.node_id)?;
+        Some(own.vitals.as_ref()?.rules.level)
     }
 
     fn daemon_uid(&self) -> u32 {
@@ -242,7 +273,12 @@ impl Addition {
         let steps = self.steps().iter().filter_map(|it| self.describe(it)).collect();
         transcript.plan(
             &title,
-            [steps, surroundings::plan(&self.host, &self.note, &self.members)].concat(),
+            [
+                steps,
+                self.reach_plan.clone(),
+                surroundings::plan(&self.host, &self.note, &self.members),
+            ]
+            .concat(),
         );
     }
 
@@ -349,8 +385,10 @@ impl Addition {
                 aside.display()
             ));
         }
-        let (command, others) =
-            (self.note.command(), record.hosts.keys().filter(|it| **it != self.status.node_id));
+        let (command, others) = (
+            self.note.command() + &self.reach().flags(),
+            record.hosts.keys().filter(|it| **it != self.status.node_id),
+        );
         if record.hosts.len() == 1 && !self.is_restored {
             transcript.result(format!("To add a standby, run this on another host: {command}"));
         } else if self.role == Role::Extending {
@@ -365,6 +403,16 @@ impl Addition {
     /// Backs out if this host has brought the data, or still has its own. Otherwise it says how to go on.
     fn give_up(&mut self, error: &CliError, transcript: &mut Transcript) -> CliError {
         let name = self.note.units.name.clone();
+        if let Some(former) = self.former_settings.clone() {
+            self.settings = former;
+            let state = self.renew().map_or_else(
+                |second| format!("They could not be taken back: {second}"),
+                |()| format!("{name} has its former ones again."),
+            );
+            return CliError::Cluster(format!(
+                "{error}\nThe new --address or --check does not work. {state}"
+            ));
+        }
         let is_only_host = || {
             let mut records = self.node.known_records().into_iter();
             let record = records.find(|it| it.directory == self.note.directory);

@@ -92,7 +92,7 @@ impl SavedService {
         Ok(all)
     }
 
-    /// The files of its units, except those that Pickbox writes, and the words of their commands.
+    /// The files of its units, except those that Pickbox writes, and the words of their commands and of its check.
     pub(crate) fn unit_words(&self) -> Result<Vec<String>, CliError> {
         let names =
             "FragmentPath,SourcePath,DropInPaths,EnvironmentFiles,ExecStartPre,ExecStart,ExecStop";
@@ -100,6 +100,8 @@ impl SavedService {
         for unit in Host::real().units(&self.units()?, names)? {
             words.extend(unit.0.split_whitespace().map(str::to_owned));
         }
+        let check = settings::Reach::of(&settings::read(&self.name)).check;
+        words.extend(check.and_then(|it| shlex::split(&it)).unwrap_or_default());
         words.retain(|word| {
             ![DROP_IN, STANDBY_DROP_IN, OFF_SWITCH].iter().any(|it| word.contains(it))
         });

@@ -33,6 +33,8 @@ pub(super) enum Step {
     Mount(DataMount),
     Send,
     Supervise,
+    /// The same for a supervisor that runs with other addresses or another check.
+    Renew,
     Resume,
     Finish,
 }
@@ -41,7 +43,8 @@ impl Addition {
     /// The steps that are left.
     pub(super) fn steps(&self) -> Vec<Step> {
         if self.adds_only_settings() {
-            return vec![Step::Define, Step::Finish];
+            let renew = self.changes_reach().then_some(Step::Renew);
+            return [Step::Define].into_iter().chain(renew).chain([Step::Finish]).collect();
         }
         let extends = self.role == Role::Extending;
         let is_plain =
@@ -63,7 +66,8 @@ impl Addition {
             steps.push(Step::Mount(mount));
         }
         steps.extend((self.role != Role::Further).then_some(Step::Send));
-        steps.push(Step::Supervise);
+        let renews = !is_plain && !extends && self.changes_reach();
+        steps.push(if renews { Step::Renew } else { Step::Supervise });
         steps.extend(extends.then_some(Step::Resume));
         steps.push(Step::Finish);
         steps
@@ -97,6 +101,11 @@ impl Addition {
                 it.point.display()
             ),
             Step::Send => "wait until a majority of the nodes has the data".to_owned(),
+            Step::Renew => format!(
+                "write {}, and restart {}, with {name} if that runs here",
+                settings::path_of(name).display(),
+                units.supervisor()
+            ),
             Step::Supervise => format!(
                 "write {}, and enable and start {}",
                 settings::path_of(name).display(),
@@ -221,6 +230,7 @@ impl Procedure for Addition {
                 self.node.order(&self.note.directory, &ServiceAction::Added)
             }
             Step::Supervise => self.supervise(),
+            Step::Renew => self.renew(),
             Step::Resume => self.resume(),
             Step::Finish => self.finish(transcript),
         }

@@ -36,7 +36,7 @@ pub(crate) struct LocalNode {
     pub(crate) installed: InstalledNode,
     /// Its folder, without symlinks.
     pub(crate) folder: PathBuf,
-    target: Target,
+    pub(crate) target: Target,
 }
 
 impl From<InstalledNode> for LocalNode {

@@ -9,6 +9,7 @@ use super::course::{Contact, Course, Sight};
 use crate::service::add::surroundings::{listed, stopped_parts};
 use crate::service::local::data::asides;
 use crate::service::local::note::{Note, Stage};
+use crate::service::local::settings::{self, Reach};
 
 impl Sight {
     /// A sentence on where the service is.
@@ -70,6 +71,14 @@ pub(super) fn plan(note: &Note, members: &Members, course: Course) -> Vec<String
         "disable {}, and delete its settings and drop-in files",
         note.units.supervisor()
     ));
+    if course != Course::Leave {
+        let addresses = Reach::of(&settings::read(&note.units.name)).addresses.into_iter();
+        steps.extend(
+            addresses.map(|it| {
+                format!("give up {}, so clients must use this host's own address", it.ip)
+            }),
+        );
+    }
     steps.extend(
         note.mounts().iter().map(|it| format!("remove the mount at {}", it.point.display())),
     );

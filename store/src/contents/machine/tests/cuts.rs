@@ -5,6 +5,7 @@ use std::time::Duration;
 use pickbox_raft::core::ids::Index;
 
 use super::net::{Dice, Live, Net, SMALL, content, node, path};
+use crate::contents::CutCopy;
 use crate::contents::{ContentCommand, ContentEvent, OfferRequest, OfferedFile, Quorum, Ticket};
 use crate::name::Name;
 
@@ -12,7 +13,10 @@ fn offer_cut(net: &mut Net, files: u64) {
     for ticket in 0..files {
         let name = format!("copy{ticket}");
         net.node(1).files.insert(path(&name), Live { content: content(ticket), size: SMALL });
-        let file = OfferedFile::Cut { path: path("app/f"), copy: Name::new(&name).ok() };
+        let file = OfferedFile::Cut {
+            path: path("app/f"),
+            copy: Name::new(&name).ok().map(CutCopy::Staged),
+        };
         let request = OfferRequest { file, ..net.offer_request(1, ticket, &name) };
         net.command(1, ContentCommand::Offer(request));
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use pickbox_raft::core::ids::{Incarnation, NodeId};
 
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use crate::contents::CutCopy;
 use crate::contents::machine::{
     Action, Done, Durability, Input, Machine, PullFailure, PullKey, Transit, UNSENT_ENDS_MAX,
 };
@@ -121,7 +122,10 @@ impl Node {
                     OfferedFile::Live(path) | OfferedFile::Cut { path, copy: None } => path,
                     OfferedFile::Draft(name)
                     | OfferedFile::Staged(name)
-                    | OfferedFile::Cut { copy: Some(name), .. } => RelPath::root().join(&name),
+                    | OfferedFile::Cut { copy: Some(CutCopy::Staged(name)), .. } => {
+                        RelPath::root().join(&name)
+                    }
+                    OfferedFile::Cut { copy: Some(CutCopy::Memory(_)), .. } => return None,
                 };
                 let live = *node.files.get(&path)?;
                 node.open.insert(ticket, (path, live));

@@ -6,6 +6,7 @@ use pickbox_raft::core::ids::Index;
 
 use super::rig::{Cluster, bytes, name};
 use crate::content_id::ContentId;
+use crate::contents::CutCopy;
 use crate::contents::{ContentCommand, OfferedFile, Ticket};
 use crate::name::RelPath;
 
@@ -16,7 +17,10 @@ fn a_copy_of_any_size_reaches_the_peer_and_the_history_of_a_writer_that_counts()
         let (data, copy) = (bytes(ticket, size), format!("t.draft.{ticket}"));
         fs::write(cluster.path(1, "staging").join(&copy), &data).unwrap();
         let expect = cluster.open(1, "staging").root().stat(&name(&copy)).unwrap();
-        let file = OfferedFile::Cut { path: RelPath::new("f").unwrap(), copy: Some(name(&copy)) };
+        let file = OfferedFile::Cut {
+            path: RelPath::new("f").unwrap(),
+            copy: Some(CutCopy::Staged(name(&copy))),
+        };
         cluster.offer_file(1, ticket, file, expect, 2);
         cluster.settle();
         cluster.assert_staged(2, &data);

@@ -1,0 +1,236 @@
+//! Runs the command of `--check` again and again while the service runs, in a thread of its own.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read, Seek};
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TryRecvError, bounded};
+use pickbox_host::exit::CliError;
+use pickbox_host::program;
+use pickbox_host::text::output::say;
+use pickbox_raft::clock;
+use rustix::fs::{MemfdFlags, memfd_create};
+use rustix::process::RawPid;
+
+use crate::command_group::CommandGroup;
+use crate::machine::{CheckResult, Time};
+use crate::pausing::{DataPlace, Extent, PauseClock};
+use crate::processes::read_kernel_file;
+use crate::signals::{start_without_signals, with_signals_admitted};
+
+/// The pause between two checks, and the one before the first has passed.
+const EVERY: Duration = Duration::from_secs(2);
+const AT_START: Duration = Duration::from_millis(500);
+/// A check that takes longer has failed.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause between two looks at a check that runs.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// So much of the output of a failed check is shown.
+const OUTPUT_BYTES_MAX: u64 = 500;
+/// A service works if it uses this much of a core or of the disk within the window. Answering a check takes less.
+const WORK_WINDOW: Duration = Duration::from_secs(5);
+const WORK_TICKS: u64 = 25;
+const WORK_BYTES: u64 = 256 << 10;
+
+/// How a check failed.
+#[derive(Debug)]
+pub struct CheckFailure {
+    /// Words that follow "the check".
+    pub why: String,
+    /// The start of its output, on one line. It stays on this host.
+    pub output: String,
+}
+
+impl CheckFailure {
+    /// Both, for the admin of this host.
+    #[must_use]
+    pub fn words(&self) -> String {
+        if self.output.is_empty() {
+            self.why.clone()
+        } else {
+            format!("{}: {}", self.why, self.output)
+        }
+    }
+}
+
+/// Runs a check once.
+///
+/// # Errors
+/// If it fails.
+pub fn run_check(script: &str) -> Result<(), CheckFailure> {
+    let began = clock::now();
+    run_until(script, || clock::now() >= began + TIMEOUT)
+}
+
+fn run_until(script: &str, is_over: impl Fn() -> bool) -> Result<(), CheckFailure> {
+    let (status, output) = execute(script, is_over).map_err(|error| CheckFailure {
+        why: "cannot be run".to_owned(),
+        output: error.to_string(),
+    })?;
+    let why = match status.map(|it| it.code().or(it.signal().map(|signal| 128 + signal))) {
+        Some(Some(0)) => return Ok(()),
+        Some(code) => format!("fails with exit code {}", code.unwrap_or_default()),
+        None => format!("does not end within {} s", TIMEOUT.as_secs()),
+    };
+    Err(CheckFailure { why, output })
+}
+
+/// The status unless its time was over, and the output. No process of it is left.
+fn execute(script: &str, is_over: impl Fn() -> bool) -> io::Result<(Option<ExitStatus>, String)> {
+    // A pipe would block a long output, and a file needs a disk with room.
+    let mut output = File::from(memfd_create(c"check", MemfdFlags::CLOEXEC)?);
+    let mut command = program("/bin/sh");
+    command.args(["-c", script]).stdout(output.try_clone()?).stderr(output.try_clone()?);
+    let mut group = CommandGroup::new(None)?;
+    with_signals_admitted(|| group.spawn(&mut command))?;
+    let mut status = None;
+    while status.is_none() && !is_over() {
+        status = group.wait(LOOK_EVERY)?;
+    }
+    group.signal(rustix::process::Signal::KILL);
+    group.wait(TIMEOUT)?;
+    let mut bytes = Vec::new();
+    output.rewind()?;
+    output.take(OUTPUT_BYTES_MAX).read_to_end(&mut bytes)?;
+    Ok((status, String::from_utf8_lossy(&bytes).replace(char::is_control, " ").trim().to_owned()))
+}
+
+/// What the checks of one start have found: the latest result, and when the service last worked.
+type Findings = Arc<Mutex<(Option<CheckResult>, Time)>>;
+
+/// The checks of one start. They end when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Checker {
+    findings: Findings,
+    _alive: Sender<()>,
+}
+
+/// What is checked.
+pub(crate) struct CheckedService {
+    pub(crate) script: String,
+    pub(crate) extent: Extent,
+    pub(crate) place: Option<DataPlace>,
+    pub(crate) pauses: PauseClock,
+    /// The moment from which the machine counts time.
+    pub(crate) origin: Instant,
+}
+
+impl Checker {
+    pub(crate) fn start(service: CheckedService) -> Result<Self, CliError> {
+        let ((alive, ended), findings) = (bounded(0), Findings::default());
+        let shared = Arc::clone(&findings);
+        start_without_signals("check", move || service.run(&ended, &shared))?;
+        Ok(Self { findings, _alive: alive })
+    }
+
+    /// The latest result, and when the service last worked.
+    pub(crate) fn findings(&self) -> (Option<CheckResult>, Time) {
+        self.findings.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}
+
+impl CheckedService {
+    fn run(self, ended: &Receiver<()>, findings: &Findings) {
+        let (mut pause, mut meter) = (LOOK_EVERY, WorkMeter::default());
+        let (mut has_passed, mut said) = (false, None);
+        let first = clock::now();
+        let has_ended = || ended.try_recv() == Err(TryRecvError::Disconnected);
+        while ended.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
+            let (began, before) = (clock::now(), self.pauses.total());
+            let paused = || self.pauses.total().saturating_sub(before);
+            let result = run_until(&self.script, || {
+                has_ended() || clock::now() >= began + TIMEOUT + paused()
+            });
+            let now = clock::now();
+            let is_starting = !has_passed && result.is_err() && now < first + TIMEOUT;
+            pause = if is_starting { AT_START } else { EVERY };
+            // The command may have a timeout of its own, which the pause has used up.
+            if has_ended() || result.is_err() && paused() * 2 > now.duration_since(began) {
+                continue;
+            }
+            has_passed |= result.is_ok();
+            let has_worked = result.is_err() && meter.has_worked(now, || self.usage());
+            let failure = result.err();
+            let why = failure.as_ref().map(|it| it.why.clone());
+            if !is_starting && why != said {
+                let words = failure.map_or("passes".to_owned(), |it| it.words());
+                say(format_args!("pickbox: the check {}.", words.trim_end_matches('.')));
+                said.clone_from(&why);
+            }
+            let mut findings = findings.lock().unwrap_or_else(PoisonError::into_inner);
+            findings.0 =
+                Some(CheckResult { began: began.duration_since(self.origin), failure: why });
+            if has_worked {
+                findings.1 = now.duration_since(self.origin);
+            }
+        }
+    }
+
+    fn usage(&self) -> BTreeMap<RawPid, Usage> {
+        let processes = self.extent.clone().current().own_processes(self.place.as_ref());
+        processes.iter().filter_map(|it| Some((it.pid, Usage::of(it.pid)?))).collect()
+    }
+}
+
+/// What a process has used since its start.
+#[derive(Clone, Copy, Debug, Default)]
+struct Usage {
+    ticks: u64,
+    bytes: u64,
+}
+
+impl Usage {
+    /// From `proc_pid_stat(5)` and `proc_pid_io(5)`.
+    fn of(pid: RawPid) -> Option<Self> {
+        let stat = read_kernel_file(format!("/proc/{pid}/stat")).ok()?;
+        let times = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
+        let io = read_kernel_file(format!("/proc/{pid}/io")).unwrap_or_default();
+        let counts = io
+            .lines()
+            .filter_map(|it| it.strip_prefix("read_bytes: ").or(it.strip_prefix("write_bytes: ")));
+        let number = |text: &str| text.parse::<u64>().unwrap_or(0);
+        Some(Self { ticks: times.map(number).sum(), bytes: counts.map(number).sum() })
+    }
+}
+
+/// Tells a service that recovers from one that waits for ever.
+#[derive(Debug, Default)]
+struct WorkMeter {
+    last: Option<(Instant, BTreeMap<RawPid, Usage>)>,
+}
+
+impl WorkMeter {
+    fn has_worked(&mut self, now: Instant, read: impl FnOnce() -> BTreeMap<RawPid, Usage>) -> bool {
+        if self.last.as_ref().is_some_and(|(at, _)| now < *at + WORK_WINDOW) {
+            return false;
+        }
+        let (present, mut used) = (read(), Usage::default());
+        let former = self.last.take().map(|(_, it)| it).unwrap_or_default();
+        for (pid, usage) in &present {
+            let before = former.get(pid).copied().unwrap_or_default();
+            used.ticks += usage.ticks.saturating_sub(before.ticks);
+            used.bytes += usage.bytes.saturating_sub(before.bytes);
+        }
+        self.last = Some((now, present));
+        used.ticks >= WORK_TICKS || used.bytes >= WORK_BYTES
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_was_used_since_the_last_look_is_work() {
+        let (mut meter, start) = (WorkMeter::default(), clock::now());
+        let looks = [(0, 900, 0), (1, 901, 0), (2, 930, 0), (3, 930, 1 << 20), (4, 931, 1 << 20)];
+        let found = looks.map(|(window, ticks, bytes)| {
+            meter.has_worked(start + WORK_WINDOW * window, || [(7, Usage { ticks, bytes })].into())
+        });
+        assert_eq!(found, [true, false, true, true, false]);
+    }
+}

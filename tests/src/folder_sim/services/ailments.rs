@@ -1,0 +1,114 @@
+//! What keeps a running service from doing its job. It has to answer again by itself, and the ledger excuses no loss.
+
+use std::time::Duration;
+
+use pickbox_store::services::ServiceAction;
+use pickbox_supervisor::machine::Time;
+
+use super::incidents::{INTERRUPTIONS, Incident, TAKEOVER, Target};
+use super::site::{STOP_TIMEOUT, Site};
+
+pub(super) const AILMENTS: [Incident; 5] = [
+    ("service: it hangs", hang),
+    ("service: its check fails on one host", fail_here),
+    ("service: its check fails everywhere", fail_everywhere),
+    ("service: a link goes down", cut_link),
+    ("service: a disk stays full", fill_disk),
+];
+
+/// The time for which a check may fail, and the longest wait for a start after a forced stop, as the manual states them.
+const FAILING: Duration = Duration::from_secs(20);
+const START: Duration = Duration::from_mins(3);
+
+impl Site<'_> {
+    /// One ailment, sometimes with an interruption in the middle of its remedy.
+    pub(super) fn fall_ill(&mut self) -> Result<(), String> {
+        let is_alone = self.world.random.per_mille(650);
+        self.suffer(&AILMENTS, is_alone)?;
+        if !is_alone {
+            self.idle(45)?;
+            self.suffer(&INTERRUPTIONS, false)?;
+            self.idle(30)?;
+        }
+        for at in 0..self.managers.len() {
+            (self.managers[at].is_sick, self.managers[at].has_no_link) = (false, false);
+            self.world.set_full(at, false)?;
+        }
+        self.program.iter().for_each(|it| it.job.set_hung(false));
+        self.recover()?;
+        // This clears the marks of the hosts. It also cancels a handover that is under way.
+        self.order(ServiceAction::Start)?;
+        self.idle(5)?;
+        self.recover()?;
+        self.ledger.check_reports()
+    }
+
+    /// No two hosts answer for the address.
+    pub(super) fn check_addresses(&self) -> Result<(), String> {
+        let now = self.world.now();
+        match (0..self.managers.len())
+            .filter(|at| self.managers[*at].has_address(now))
+            .collect::<Vec<_>>()
+        {
+            hosts if hosts.len() > 1 => Err(format!("the hosts {hosts:?} have the address")),
+            _ => Ok(()),
+        }
+    }
+
+    fn expect_handover(
+        &mut self,
+        Target { at, is_alone }: Target,
+        within: Duration,
+    ) -> Result<(), String> {
+        if !is_alone || self.managers.len() == 1 {
+            return Ok(());
+        }
+        let limit = within + STOP_TIMEOUT + 2 * TAKEOVER;
+        self.expect("the service runs on a healthy host", limit, |it| {
+            it.runs_on().is_some_and(|it| it != at)
+        })
+    }
+
+    fn started(&self) -> Option<Time> {
+        self.program.as_ref().map(|it| it.started)
+    }
+}
+
+fn hang(site: &mut Site<'_>, Target { is_alone, .. }: Target) -> Result<(), String> {
+    site.program.iter().for_each(|it| it.job.set_hung(true));
+    let before = site.started();
+    if is_alone {
+        let limit = FAILING + STOP_TIMEOUT + 2 * TAKEOVER;
+        site.expect("a hung service starts again", limit, |it| it.started() > before)?;
+    }
+    Ok(())
+}
+
+fn fail_here(site: &mut Site<'_>, target: Target) -> Result<(), String> {
+    site.managers[target.at].is_sick = true;
+    site.expect_handover(target, FAILING + STOP_TIMEOUT + START)
+}
+
+/// After one restart and one move, the next host waits for a recovery.
+fn fail_everywhere(site: &mut Site<'_>, Target { is_alone, .. }: Target) -> Result<(), String> {
+    site.managers.iter_mut().for_each(|it| it.is_sick = true);
+    let until = site.world.now() + if is_alone { 2 * START } else { FAILING };
+    let mut starts = Vec::from_iter(site.started());
+    while site.world.now() < until {
+        site.tick()?;
+        starts.extend(site.started().filter(|it| !starts.contains(it)));
+        site.program.iter_mut().for_each(|it| it.is_idle = it.job.progress().has_started);
+    }
+    site.program.iter_mut().for_each(|it| it.is_idle = false);
+    if starts.len() > 3 { Err(format!("the service was started at {starts:?}")) } else { Ok(()) }
+}
+
+fn cut_link(site: &mut Site<'_>, target: Target) -> Result<(), String> {
+    site.managers[target.at].has_no_link = true;
+    site.expect_handover(target, Duration::from_secs(5))
+}
+
+fn fill_disk(site: &mut Site<'_>, target: Target) -> Result<(), String> {
+    site.world.set_full(target.at, true)?;
+    site.expect_handover(target, Duration::from_secs(10))
+}
