@@ -241,7 +241,7 @@ year: $(BUILT) ## root: a compressed year of a small site, with a checked backup
 	$(TESTED) DAYS=$(or $(DAYS),365) $(CLUSTER_TESTS) --nocapture year::
 
 ##@ System tests (tests/system)
-.PHONY: test-hosts test-package test-rpm test-containers test-manual test-wordpress test-service test-gitea test-applications test-package-managers test-receiver-cuts test-arm64 test-kernel
+.PHONY: test-hosts test-package test-rpm test-containers test-manual test-wordpress test-wordpress-balanced test-service test-gitea test-applications test-package-managers test-receiver-cuts test-arm64 test-kernel
 
 test-hosts: $(if $(PACKAGE),,build) ## test upgrading from the latest release (or FROM=COMMIT) and `pickbox setup` on three Debian containers; needs root
 	former=$$(scripts/build-release $(lastword $(FROM))) && tests/system/hosts "$(DEB)" "$${former%/*}" $(dir $(BIN))package
@@ -258,8 +258,11 @@ test-containers: $(BUILT) ## run the compose file and the Ansible role, and wipe
 test-manual: $(if $(PACKAGE),,build) ## run the guide and the manual's other transcripts on Debian containers (T=guide; RECORD=1 writes their output into the pages); needs root
 	RECORD=$(RECORD) tests/system/manual "$(DEB)" $(dir $(BIN))manual $(T)
 
-test-wordpress: $(if $(PACKAGE),,build) ## follow examples/wordpress/README.md on four Debian containers under requests; needs root
-	tests/system/wordpress "$(DEB)" $(dir $(BIN))wordpress
+test-wordpress: $(if $(PACKAGE),,build) ## follow examples/wordpress/README.md on three Debian containers, and fail the writer under a visitor (ROUNDS=5 FAULTS=reboot); needs root
+	ROUNDS=$(ROUNDS) tests/system/wordpress "$(DEB)" $(dir $(BIN))wordpress $(FAULTS)
+
+test-wordpress-balanced: $(if $(PACKAGE),,build) ## follow examples/wordpress/balanced.md on four Debian containers under requests; needs root
+	tests/system/wordpress-balanced "$(DEB)" $(dir $(BIN))wordpress-balanced
 
 test-service: $(if $(PACKAGE),,build) ## follow docs/reference/failover.md with MediaWiki on Debian containers, as a unit and as a container; needs root
 	tests/system/service "$(DEB)" $(dir $(BIN))service

@@ -55,6 +55,12 @@ jobs:
     steps:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
       - run: sudo env "PATH=$PATH" "HOME=$HOME" make test-service-add test-service-parts
+  site:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" make test-wordpress
   manual:
     runs-on: ubuntu-24.04
     timeout-minutes: 60

@@ -85,6 +85,7 @@ run_host() {
     echo "$BASHPID" >"$group/cgroup.procs"
   done
   exec systemd-nspawn -q -D "$work/$1" -M "$1" --register=no --keep-unit --console=pipe --link-journal=no \
+    --capability=CAP_NET_ADMIN \
     --system-call-filter='landlock_create_ruleset landlock_add_rule landlock_restrict_self fanotify_init fanotify_mark' \
     "${NETWORK:---private-network}" -b
 }

@@ -1,0 +1,100 @@
+# Debian's WordPress on the hosts of network.sh, and the commands of a page about it. The script that sources it sets `page`,
+# has a host `visitor`, and defines `reboot_host HOST`.
+# shellcheck shell=bash disable=SC2154,SC2034
+
+site=http://www.example.org
+html=/var/www/html
+token=
+
+configure_nginx() {
+  on "$1" bash -e <<'END'
+cat >/etc/nginx/sites-available/wordpress <<'SITE'
+server {
+    listen 80;
+    server_name www.example.org;
+    root /var/www/html;
+    index index.php;
+    location / { try_files $uri $uri/ /index.php?$args; }
+    location ~ \.php$ {
+        include snippets/fastcgi-php.conf;
+        fastcgi_pass unix:/run/php/php-fpm.sock;
+    }
+}
+SITE
+ln -sf ../sites-available/wordpress /etc/nginx/sites-enabled/default
+END
+}
+
+# Installs the site on web1, and logs its admin in: make_site DATABASE_HOST
+make_site() {
+  on web1 env database="$1" bash -e <<'END'
+cd /var/www/html
+rm index.nginx-debian.html
+cp -RL /usr/share/wordpress/. .
+mkdir -p wp-content/{uploads,mu-plugins}
+chown www-data: . wp-content/uploads
+cat >wp-config.php <<'PHP'
+<?php
+define('DB_HOST', 'DATABASE');
+define('DB_NAME', 'wordpress');
+define('DB_USER', 'wordpress');
+define('DB_PASSWORD', 'test');
+define('WP_HOME', 'http://www.example.org');
+define('WP_SITEURL', WP_HOME);
+define('WP_DEFAULT_THEME', 'twentytwentyone');
+define('WP_HTTP_BLOCK_EXTERNAL', true);
+define('AUTOMATIC_UPDATER_DISABLED', true);
+$table_prefix = 'wp_';
+defined('ABSPATH') || define('ABSPATH', __DIR__ . '/');
+require_once ABSPATH . 'wp-settings.php';
+PHP
+sed -i "s/DATABASE/$database/" wp-config.php
+php -r 'imagejpeg(imagecreatetruecolor(800, 600), "/var/tmp/photo.jpg");'
+END
+  fetch web1 "$site/wp-admin/install.php?step=2" -o /dev/null \
+    -d 'weblog_title=Test&user_name=admin&admin_password=test&admin_password2=test&pw_weak=1&admin_email=admin@example.org'
+  fetch web1 "$site/wp-login.php" -o /dev/null -c "$work/cookies" -d 'log=admin&pwd=test'
+  nonce=$(fetch web1 "$site/wp-admin/admin-ajax.php?action=rest-nonce" -b "$work/cookies")
+}
+
+# fetch HOST URL [OPTION...]
+fetch() {
+  ip netns exec "${switch}visitor" curl -sS --fail --noproxy '*' --max-time 45 --connect-to "::$(address "$1"):" "${@:2}"
+}
+
+shows() { [[ $(fetch "$1" "$2") == *"$3"* ]]; }
+
+has_bytes() { fetch "$1" "$2" | cmp -s - "$3"; }
+
+# Runs commands as they are pasted, without `set -e`: run HOST COMMANDS
+run() {
+  local printed
+  if [[ $2 == reboot ]]; then
+    reboot_host "$1"
+    return
+  fi
+  printed=$(on "$1" timeout 400 bash -c "${2//pickbox-join-1\/.../$token}" 2>&1 </dev/null) || fail "$1# $2"$'\n'"$printed"
+  if [[ $printed =~ pickbox-join-1/[^[:space:]]+ ]]; then token=${BASH_REMATCH[0]}; fi
+  printf '%s# %s\n%s\n' "$1" "$2" "$printed" >>"$work/transcript"
+}
+
+# Runs the commands below a heading, with HOST in place of web1: follow HEADING [HOST]
+follow() {
+  local line host script where='' section
+  step "$*"
+  section=$(sed -n "/^## $1\$/,/^## /p" "$page")
+  [[ $section == *'```'* ]] || fail "$page has no commands below '$1'"
+  while IFS= read -ru 3 line; do
+    if [[ $line =~ ^(web[1-3]|lb)#\ (.*) ]]; then
+      run "${BASH_REMATCH[1]}" "${BASH_REMATCH[2]}"
+    elif [[ $line =~ ^'<!-- on: '(.*)' -->'$ ]]; then
+      where=${BASH_REMATCH[1]}
+    elif [[ $line == '```sh' ]]; then
+      [[ $where ]] || fail "a block below '$1' names no hosts"
+      script=
+      while IFS= read -ru 3 line && [[ $line != '```' ]]; do script+=$line$'\n'; done
+      for host in $where; do run "$host" "$script"; done
+      where=
+    fi
+  done 3<<<"${section//web1/${2:-web1}}"
+}
