@@ -113,13 +113,13 @@ fn the_addresses_follow_a_move_a_lost_link_and_a_dead_supervisor() {
 #[ignore = "needs built daemons: make test-cluster"]
 fn an_address_in_use_is_refused_and_one_that_differs_is_a_problem() {
     let Some((cluster, visitor)) = start() else { return };
-    for (address, why) in [
-        ("10.77.0.1/24", "own address"),
-        ("10.77.0.4/24", "is in use"),
-        ("fd77::4/64", "is in use"),
-        ("10.78.0.100/24", "no link"),
+    for (address, code, why) in [
+        ("10.77.0.1/24", 64, "own address"),
+        ("10.77.0.4/24", 1, "is in use"),
+        ("fd77::4/64", 1, "is in use"),
+        ("10.78.0.100/24", 64, "no link"),
     ] {
-        finish(own(&cluster, 0, &[address]), 1, why);
+        finish(own(&cluster, 0, &[address]), code, why);
     }
     let first = own(&cluster, 0, &ADDRESSES);
     await_served(&cluster, &visitor, 0);
