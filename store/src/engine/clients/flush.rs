@@ -52,6 +52,8 @@ impl Engine {
         self.is_short_of_space();
         if let Some(refusal) = self.halted_answer(Activity::Flush) {
             (request.reply)(refusal);
+        } else if self.waits_for_space() && self.index.services().position_above(&below).is_none() {
+            (request.reply)(Answer::NoSpace);
         } else if let Some(refusal) = self.unreported_answer(&below) {
             (request.reply)(refusal);
         } else if self.clients.barriers.flushes.len() >= FLUSHES_MAX {

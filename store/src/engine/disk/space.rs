@@ -6,7 +6,7 @@
 //!
 //! The writer of a service has to renew its lock and send the last changes, or the service could not move. So it goes on
 //! *on its reserve*: the journal and the log have their space already, and the pages of the index and the copies for cuts
-//! stay in memory. It places nothing and makes no checkpoint. It pauses like any other node when one of these runs out.
+//! stay in memory. It sends no other files, places nothing and makes no checkpoint. It pauses like any other node when one of these runs out.
 
 use crate::contents::history::KEPT_FREE;
 use crate::contents::staging::LEFT_BYTES;
@@ -72,7 +72,7 @@ impl Space {
             format!("is full ({bytes} bytes are free, {} are needed)", ENOUGH.bytes)
         };
         let state = if self.is_on_reserve {
-            "this host only sends changes"
+            "this host sends only the changes of its services"
         } else {
             "replication is stopped on this host"
         };

@@ -410,7 +410,10 @@ impl Engine {
         let new = NewFile { bytes: data, properties, xattrs };
         match self.disk.staging.write_new(&name, new) {
             Ok(_) | Err(FolderError::Exists(_)) => {
-                self.keep_in_history(&name, content);
+                // The next start tries again, but on a full disk it is left to the histories of the other nodes.
+                if !self.keep_in_history(&name, content) && self.waits_for_space() {
+                    let _ = self.disk.staging.unlink(&name);
+                }
             }
             Err(error) if self.may_log() => {
                 log::warn!("event=history_failed content={content} error=\"{error}\"");

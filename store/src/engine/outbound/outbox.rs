@@ -86,7 +86,12 @@ impl Engine {
         let mut draft = Draft::default();
         let is_paced = self.outbound.pace.waits(self.clock.now_ms);
         let may_propose = self.may(Activity::Propose) && !self.awaits_first_level();
-        if may_propose && !is_paced {
+        if may_propose && self.waits_for_space() {
+            // Other files wait for space, as on any host: a program may have cut one short, and the admin may repair it.
+            let queues = self.service_queues()?;
+            self.draft_queues(queues, &mut draft)?;
+            self.draft_directory_times(&mut draft)?;
+        } else if may_propose && !is_paced {
             // They come first: a new file may need a name that one of them has.
             for id in self.files_to_untrack(OPS_MAX / 2)? {
                 draft.push(Op::Untrack { id }, Flight::Forgotten, 0);

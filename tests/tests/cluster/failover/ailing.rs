@@ -69,6 +69,7 @@ fn a_service_leaves_a_disk_without_a_free_byte_with_all_that_it_wrote() {
 
     cluster.daemon(0).freeze();
     cluster.write(0, "app/upload", noise(1, 3_000_000));
+    cluster.write(0, "beside", "");
     fs::write(cluster.root().join("go"), "").unwrap();
     await_file(&cluster, "wrote");
     disk.fill();
@@ -76,7 +77,10 @@ fn a_service_leaves_a_disk_without_a_free_byte_with_all_that_it_wrote() {
     cluster.await_that("the row", |it| it.read(2, "app/found").is_some_and(|it| it == b"300000\n"));
     assert!(cluster.read(1, "app/upload") == Some(noise(1, 3_000_000)));
 
+    assert_eq!(cluster.read(1, "beside"), None);
+
     disk.empty();
+    cluster.await_content("beside", "");
     await_service(&cluster, "node2", &["node1"]);
     cluster.await_problems(&[0, 1, 2], &[]);
     stop(first);
