@@ -10,7 +10,8 @@ use pickbox_supervisor::addresses::{AddressClaim, link_trouble};
 use pickbox_supervisor::flags::needs_upgrade;
 use pickbox_supervisor::{Member, run_check};
 
-use super::Addition;
+use super::{Addition, PATIENCE, Role};
+use crate::service::control::after;
 use crate::service::local::settings::{self, Reach};
 
 impl Addition {
@@ -69,7 +70,7 @@ impl Addition {
     /// The plain service of a further host has other data than the check is meant for.
     fn has_its_data(&self) -> bool {
         let writer = self.record.as_ref().and_then(|it| it.running());
-        self.role != super::Role::Further || writer.is_some_and(|it| it.node == self.status.node_id)
+        self.role != Role::Further || writer.is_some_and(|it| it.node == self.status.node_id)
     }
 
     fn runs_here(&self) -> Result<bool, CliError> {
@@ -89,6 +90,9 @@ impl Addition {
         self.note.stop_supervisor(&self.host)?;
         self.supervise()?;
         if self.has_halted {
+            // Its last host goes first only if that stands by.
+            let stands_by = |_: &_| Ok(service.standbys()?.contains(&self.status.node_id));
+            service.watch(after(PATIENCE), stands_by)?;
             service.order(ServiceAction::Start)?;
             self.has_halted = false;
         }
