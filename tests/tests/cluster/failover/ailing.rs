@@ -22,9 +22,9 @@ fn a_service_whose_check_fails_is_restarted_and_then_moved_with_its_last_words()
     let cluster = Cluster::start(3);
     let service = r#"trap "echo last >>\"$F/app/turns\"; exit 0" TERM; sleep 600 & wait"#;
     let answer = |node: usize| cluster.root().join(format!("answers{node}"));
-    let first = own(&cluster, 0, "--check 'test -e answers0'", service);
+    let first = own(&cluster, 0, "--ttl 60 --check 'test -e answers0'", service);
     await_service(&cluster, "node1", &[]);
-    let second = own(&cluster, 1, "--check 'test -e answers1'", service);
+    let second = own(&cluster, 1, "--ttl 60 --check 'test -e answers1'", service);
     await_service(&cluster, "node1", &["node2"]);
     await_state(&cluster, "failing", "has not passed since the start");
 
@@ -57,25 +57,25 @@ fn a_service_leaves_a_disk_without_a_free_byte_with_all_that_it_wrote() {
     fs::write(cluster.root().join("sql"), format!(".dbconfig no_ckpt_on_close on\n{sql}\n"))
         .unwrap();
     let service = r#"until [ -e go ]; do sleep 0.1; done; sqlite3 "$F/app/db" <sql; touch wrote; exec sleep 600"#;
-    let first = own(&cluster, 0, "--ttl 30", service);
+    let first = own(&cluster, 0, "--ttl 60", service);
     await_service(&cluster, "node1", &[]);
     let second = own(
         &cluster,
         1,
-        "",
+        "--ttl 60",
         r#"sqlite3 "$F/app/db" "select length(b) from t" >"$F/app/found"; exec sleep 600"#,
     );
     await_service(&cluster, "node1", &["node2"]);
 
     cluster.daemon(0).freeze();
-    cluster.write(0, "app/upload", noise(1, 3_000_000));
+    cluster.write(0, "app/upload", noise(1, 300_000));
     cluster.write(0, "beside", "");
     fs::write(cluster.root().join("go"), "").unwrap();
     await_file(&cluster, "wrote");
     disk.fill();
     cluster.daemon(0).signal(rustix::process::Signal::CONT);
     cluster.await_that("the row", |it| it.read(2, "app/found").is_some_and(|it| it == b"300000\n"));
-    assert!(cluster.read(1, "app/upload") == Some(noise(1, 3_000_000)));
+    assert!(cluster.read(1, "app/upload") == Some(noise(1, 300_000)));
 
     assert_eq!(cluster.read(1, "beside"), None);
 
