@@ -16,9 +16,10 @@ def write(mode: str) -> None:
             upload.write(os.urandom(3000))
         os.rename("part", f"up{number}")
         database.execute("insert into t values (?)", [number])
-        if number >= 40:
-            database.execute("delete from t where n = ?", [number - 40])
-            os.remove(f"up{number - 40}")
+        # A deletion in a pause spoils its cut, so a slow machine would get none without a break between them.
+        for old in range(number - 100, number - 50) if number >= 100 and number % 50 == 0 else []:
+            database.execute("delete from t where n = ?", [old])
+            os.remove(f"up{old}")
         number += 1
         time.sleep(0.01)
 
