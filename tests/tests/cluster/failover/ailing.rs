@@ -67,6 +67,7 @@ fn a_service_leaves_a_disk_without_a_free_byte_with_all_that_it_wrote() {
     );
     await_service(&cluster, "node1", &["node2"]);
 
+    cluster.await_content("app/turns", "0\n");
     cluster.daemon(0).freeze();
     cluster.write(0, "app/upload", noise(1, 300_000));
     cluster.write(0, "beside", "");

@@ -21,7 +21,8 @@ fn no_row_of_a_program_outside_the_service_lacks_its_file() {
         return;
     }
     for mode in ["wal", "delete"] {
-        let cluster = Cluster::start(3);
+        // If cuts keep failing, the files are sent one by one, and the program's deletions would be held.
+        let cluster = Cluster::start_with(3, &["--hold-deletes=off"]);
         fs::write(cluster.root().join("outsider.py"), include_str!("outsider.py")).unwrap();
         let owner = serve(&cluster, 0);
         work(&cluster, 0, "true");
