@@ -11,7 +11,7 @@ use crate::time::Time;
 /// The longest journal that is read. A checkpoint comes long before a journal is so long.
 const JOURNAL_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
 
-/// The space that a writer keeps for further notes. It lasts for hours of lock renewals, or for cuts of 20,000 files.
+/// The space that a writer keeps for further notes.
 const RESERVE_BYTES: u64 = 8 << 20;
 
 /// The open journal.
