@@ -1,17 +1,14 @@
-//! Reads rows, and relates them to the agreed tree: their files, their places and their actual state.
+//! Short forms of what [`RowReader`] and the index answer.
 
 use crate::engine::fatal::Fatal;
-use crate::engine::row_view::{Actual, agreed_version};
+use crate::engine::row_view::Actual;
 use crate::engine::rows::RowReader;
 use crate::engine::state::Engine;
 use crate::folder::Stat;
 use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed, Tables};
-use crate::reconcile::{Agreed, Place, View};
+use crate::reconcile::{Agreed, Place};
 use crate::record::{FileId, Record};
-
-/// Rows of a directory that are read together.
-const CHILDREN_PAGE: usize = 1024;
 
 impl Engine {
     pub(super) fn rows(&self) -> RowReader<'_> {
@@ -22,27 +19,8 @@ impl Engine {
         Ok(Tables::of(&self.index)?)
     }
 
-    /// The next rows in a directory, in pages by name. `after` is the last name of the previous page and moves on.
-    /// `None` after the last page.
-    pub(super) fn next_children(
-        &self,
-        directory: LocalId,
-        after: &mut Option<Name>,
-    ) -> Result<Option<Vec<(Name, LocalId)>>, Fatal> {
-        let page = self.tables()?.children(directory, after.as_ref(), CHILDREN_PAGE)?;
-        if let Some((last, _)) = page.last() {
-            *after = Some(last.clone());
-        }
-        Ok(Some(page).filter(|page| !page.is_empty()))
-    }
-
     pub(super) fn row(&self, id: LocalId) -> Result<Option<Placed>, Fatal> {
         Ok(self.rows().get(id)?)
-    }
-
-    /// The `stat` that the file of a row had when it was seen last; `None` if it is gone.
-    pub(super) fn seen_stat(&self, id: LocalId) -> Result<Option<Stat>, Fatal> {
-        Ok(self.tables()?.shared(id)?.and_then(|row| row.seen.as_ref().map(|seen| seen.stat)))
     }
 
     pub(super) fn row_at(
@@ -71,34 +49,32 @@ impl Engine {
         Ok(self.rows().resolve(path)?)
     }
 
-    /// The file of the log that a row stands for; `None` if the log does not have it.
+    pub(super) fn next_children(
+        &self,
+        directory: LocalId,
+        after: &mut Option<Name>,
+    ) -> Result<Option<Vec<(Name, LocalId)>>, Fatal> {
+        Ok(self.rows().next_children(directory, after)?)
+    }
+
+    pub(super) fn seen_stat(&self, id: LocalId) -> Result<Option<Stat>, Fatal> {
+        Ok(self.rows().seen_stat(id)?)
+    }
+
     pub(super) fn file_of(&self, id: LocalId) -> Result<Option<FileId>, Fatal> {
-        if id == LocalId::ROOT {
-            return Ok(Some(FileId::ROOT));
-        }
-        Ok(self.tables()?.shared(id)?.and_then(|row| row.base.as_ref().map(|base| base.id)))
+        Ok(self.rows().file_of(id)?)
     }
 
     pub(super) fn place_of(&self, row: &Placed) -> Result<Place, Fatal> {
-        if let (LocalId::QUARANTINE, Some(base)) = (row.parent, &row.base) {
-            // The engine moved it to quarantine, not a user, so its place did not change.
-            return Ok(base.view.place.clone());
-        }
-        Ok(Place { parent: self.file_of(row.parent)?, name: row.name.clone() })
+        Ok(self.rows().place_of(row)?)
     }
 
-    /// The actual state of a row's file: the third picture.
     pub(super) fn actual(&self, row: &Placed) -> Result<Actual, Fatal> {
-        let Some(seen) = &row.seen else { return Ok(Actual::Gone) };
-        let Some(body) = seen.body.clone().filter(|_| !seen.lacks_names()) else {
-            return Ok(Actual::Unread);
-        };
-        let place = self.place_of(row)?;
-        Ok(Actual::Known(View { body, attributes: seen.attributes(), place }))
+        Ok(self.rows().actual(row)?)
     }
 
     pub(super) fn agreed_of(&self, record: &Record) -> Agreed {
-        agreed_version(record, self.disk.owners.rule)
+        self.rows().agreed_of(record)
     }
 
     pub(super) fn agreed(&self, id: FileId) -> Result<Option<Agreed>, Fatal> {

@@ -37,6 +37,11 @@ impl Index {
         Ok(record)
     }
 
+    /// The record of the file at a path.
+    pub(crate) fn record_at(&self, path: &RelPath) -> Result<Option<Record>, IndexError> {
+        self.resolve(path)?.map_or(Ok(None), |file| self.record(file))
+    }
+
     /// The same for a record that is read only once.
     pub(crate) fn uncached_record(&self, id: FileId) -> Result<Option<Record>, IndexError> {
         tables::record(&self.agreed()?.records, id)

@@ -9,7 +9,7 @@ use crate::cuts::CutMode;
 use crate::cuts::marks::{CutMark, CutMarks, Suspicion};
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::WaitReason;
-use crate::engine::row_view::{Actual, is_unchanged, place_in_log};
+use crate::engine::row_view::{Actual, is_unchanged};
 use crate::engine::state::Engine;
 use crate::folder::Stat;
 use crate::ignored::is_ignore_file;
@@ -19,7 +19,7 @@ use crate::observation::{Hint, Observation, Place, Sighting};
 use crate::op::{Change, Op};
 use crate::placed::{LocalId, Placed, Seen};
 use crate::reconcile::{Decision, reconcile};
-use crate::record::{FileId, Record};
+use crate::record::FileId;
 use crate::services::{ServiceAction, TurnReport};
 
 /// A file that cannot be placed for so long was changed by the service too, whose version stays.
@@ -99,15 +99,7 @@ impl Engine {
             return Ok(false);
         }
         let Some((parent, name)) = look.path.split() else { return Ok(false) };
-        Ok(!is_ignore_file(&name) || !self.is_known_directory(&parent, look.dir_ino)?)
-    }
-
-    /// Whether the directory with this inode has its row and its record at a path.
-    pub(super) fn is_known_directory(&self, path: &RelPath, ino: u64) -> Result<bool, Fatal> {
-        let Some(id) = self.resolve_local(path)? else { return Ok(false) };
-        let (is_seen, file) =
-            (self.seen_stat(id)?.is_some_and(|it| it.ino == ino), self.file_of(id)?);
-        Ok(id == LocalId::ROOT || is_seen && file.is_some() && file == self.index.resolve(path)?)
+        Ok(!is_ignore_file(&name) || !self.rows().is_known_directory(&parent, look.dir_ino)?)
     }
 
     fn divert_walk(&mut self, directory: &RelPath, looks: Vec<(Name, Stat)>) -> Result<(), Fatal> {
@@ -137,17 +129,6 @@ impl Engine {
             self.mark_for_cut(directory.join(&name), suspicion);
         }
         Ok(())
-    }
-
-    /// Whether a row has the version, the place and the attributes of a record.
-    pub(super) fn is_as_logged(&self, row: &Placed, record: &Record) -> Result<bool, Fatal> {
-        let Some(actual) = self.actual(row)?.known().filter(|it| it.place == place_in_log(record))
-        else {
-            return Ok(false);
-        };
-        Ok(row.base.as_ref().map(|it| it.id) == self.index.lookup(record.parent, &record.name)?
-            && reconcile(Some(&self.agreed_of(record)), row.base.as_ref(), Some(&actual))
-                == Decision::Nothing)
     }
 
     /// Leaves a row to the next cut if it is in a directory with cuts, and returns whether it is.
@@ -184,7 +165,10 @@ impl Engine {
         self.pending.end_missing(id);
         let has_path = row.seen.is_some() && self.resolve_local(&path)? == Some(id);
         if !has_path
-            || !self.logged_at(&path)?.map_or(Ok(false), |it| self.is_as_logged(row, &it))?
+            || !self
+                .index
+                .record_at(&path)?
+                .map_or(Ok(false), |it| self.rows().is_as_logged(row, &it))?
         {
             logged.into_iter().chain([path]).for_each(|it| self.mark_uneven(it));
         }
@@ -220,7 +204,7 @@ impl Engine {
             return Ok(false);
         }
         let both = row.map_or(Ok(None), |id| self.row(id))?.zip(self.index.record(file)?);
-        if !both.map_or(Ok(false), |(row, record)| self.is_as_logged(&row, &record))? {
+        if !both.map_or(Ok(false), |(row, record)| self.rows().is_as_logged(&row, &record))? {
             paths.into_iter().flatten().for_each(|it| self.mark_uneven(it));
         }
         Ok(true)

@@ -10,6 +10,7 @@ use crate::cuts::doubts::{Change, Occasion, Reading};
 use crate::cuts::marks::Suspicion;
 use crate::cuts::open::IoMode;
 use crate::engine::fatal::Fatal;
+use crate::engine::outbound::wall_clock::is_long_unchanged;
 use crate::engine::state::Engine;
 use crate::name::RelPath;
 use crate::placed::LocalId;
@@ -93,11 +94,12 @@ impl Engine {
             return Ok(());
         };
         let stat = &secured.stat;
-        let before = self.row_at_path(path)?.map(|(_, row)| row);
+        let before = self.rows().at_path(path)?.map(|(_, row)| row);
         let before =
             before.filter(|row| row.seen.as_ref().is_some_and(|it| it.stat.same_to_ctime(stat)));
         // A restart has lost what the former run knew of the file.
-        let is_recent = !service.doubts.has_queue(stat.ino) && !self.is_long_unchanged(stat);
+        let is_recent =
+            !service.doubts.has_queue(stat.ino) && !is_long_unchanged(&self.disk.folder, stat);
         let change = match before.map(|row| row.content()) {
             Some(Some(content)) if Some(content) != logged => Change::LateBytes,
             Some(Some(_)) if !is_recent => Change::Nothing,

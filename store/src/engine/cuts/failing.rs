@@ -57,7 +57,9 @@ impl Engine {
             return Ok(None);
         };
         for (path, _) in changed.iter().filter(|(path, _)| path != database) {
-            if content_of(self.logged_at(path)?.as_ref()).is_some() || self.is_sqlite_file(path) {
+            if content_of(self.index.record_at(path)?.as_ref()).is_some()
+                || self.is_sqlite_file(path)
+            {
                 return Ok(None);
             }
         }
@@ -85,7 +87,7 @@ impl Engine {
         for path in paths.into_iter().filter(|it| it != database) {
             // A lock file stays empty.
             let is_empty = self.disk.folder.look(&path).is_surely(|it| it.size == 0);
-            if !is_empty && content_of(self.logged_at(&path)?.as_ref()).is_some() {
+            if !is_empty && content_of(self.index.record_at(&path)?.as_ref()).is_some() {
                 return Ok(Some(path));
             }
         }
@@ -104,7 +106,7 @@ impl Engine {
             if !path.is_within(&service.directory) || path == *database {
                 continue;
             }
-            let is_overwritten = match (self.logged_at(&path)?, seen.body) {
+            let is_overwritten = match (self.index.record_at(&path)?, seen.body) {
                 (Some(Record { body: logged @ Body::File { .. }, .. }), Some(body)) => {
                     logged != body
                 }

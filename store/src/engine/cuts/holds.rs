@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::sealed::{CutContent, SealedCut};
 use crate::brake::{BrakeRule, DisplacedVersion};
 use crate::breaker::HoldRule;
+use crate::engine::deletions::exemptions::{is_in_snapshot, is_never_held, is_packed_on_disk};
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::files::{Index, Step};
@@ -107,8 +108,10 @@ impl Engine {
             let made = record.made();
             let is_exempt = match step {
                 // The rest of a mass change needs no second pin.
-                _ if Some(made) <= pinned || self.is_never_held(path, false) => true,
-                Step::Remove(_) => terms.deletions == HoldRule::Off || self.is_packed_on_disk(path),
+                _ if Some(made) <= pinned || is_never_held(&self.index, path, false) => true,
+                Step::Remove(_) => {
+                    terms.deletions == HoldRule::Off || is_packed_on_disk(&self.disk.folder, path)
+                }
                 Step::Put { content: CutContent::File(new), .. } => new.is_open,
                 _ => false,
             };
@@ -120,7 +123,7 @@ impl Engine {
             }
             if let Body::File { size: size @ 1.., .. } = record.body
                 && terms.overwrites != BrakeRule::Off
-                && !self.is_in_snapshot(DisplacedVersion { made, size })
+                && !is_in_snapshot(&self.index, DisplacedVersion { made, size })
                 && !self.is_rewritten_as_routine(path)?
             {
                 changes.displaced.push(DisplacedVersion { made, size });

@@ -112,7 +112,7 @@ impl Engine {
         if entry.is_none_or(|it| it.is_new || it.secured().is_some()) {
             service.habits.stamps.remove(path);
         }
-        let Some((id, row)) = self.row_at_path(path)? else { return Ok(()) };
+        let Some((id, row)) = self.rows().at_path(path)? else { return Ok(()) };
         if let Some(Seen { stat, .. }) = &row.seen
             && service.habits.names_of(stat.ino).next().is_none()
         {
@@ -136,7 +136,7 @@ impl Engine {
         index: Index,
     ) -> Result<(), Fatal> {
         let (mut seen, record) =
-            (entry.seen.clone(), self.logged_at(path)?.filter(|it| it.changed <= index));
+            (entry.seen.clone(), self.index.record_at(path)?.filter(|it| it.changed <= index));
         service.habits.forget_sole_name(path, Some(seen.stat));
         self.review_doubt(service, (path, entry), content_of(record.as_ref()))?;
         let is_logged = entry.has_new_bytes()

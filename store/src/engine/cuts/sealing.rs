@@ -10,7 +10,7 @@ use crate::content_id::ContentId;
 use crate::cuts::plan::{ContentSource, ContentsNeeded, PathChange, PathChanges, PathState, plan};
 use crate::directory_time::stands_for;
 use crate::engine::fatal::Fatal;
-use crate::engine::outbound::transfers::content_of;
+use crate::engine::outbound::transfers::{basis_of, content_of};
 use crate::engine::state::Engine;
 use crate::files::{LOCK_TTL_MS, Step};
 use crate::folder::Kind;
@@ -124,7 +124,7 @@ impl Engine {
                 return Ok(true);
             };
             let path = &*sealing.last.insert(path.clone());
-            let (record, mut after) = (self.logged_at(path)?, None);
+            let (record, mut after) = (self.index.record_at(path)?, None);
             if let Some(entry) = entry {
                 // A rule may have come after the survey.
                 if self.is_ignored_in_cut(
@@ -181,7 +181,7 @@ impl Engine {
         is_open: bool,
     ) -> Result<Option<ContentSource<CutContent>>, Fatal> {
         let here = |body: Body, inline| -> Result<_, Fatal> {
-            if self.logged_at(path)?.is_some_and(|it| it.body == body) {
+            if self.index.record_at(path)?.is_some_and(|it| it.body == body) {
                 return Ok(Some(ContentSource::Logged(path.clone())));
             }
             Ok(Some(ContentSource::New(CutContent::Here(Incoming {
@@ -205,7 +205,7 @@ impl Engine {
             (Some((SecuredBytes::InPlace, stat)), _) => (None, stat),
             (_, Some(origin))
                 if !entry.has_new_bytes()
-                    && content_of(self.logged_at(&origin.path)?.as_ref())
+                    && content_of(self.index.record_at(&origin.path)?.as_ref())
                         == Some(origin.content) =>
             {
                 return Ok(Some(ContentSource::Logged(origin.path.clone())));
@@ -213,9 +213,10 @@ impl Engine {
             _ => return Ok(None),
         };
         let edited = self
-            .row_at_path(path)?
+            .rows()
+            .at_path(path)?
             .map(|(_, row)| Placed { seen: Some(entry.seen.clone()), ..row });
-        let basis = edited.map_or(Ok(None), |row| self.basis_of(&row))?;
+        let basis = edited.map_or(Ok(None), |row| basis_of(&self.index, &row))?;
         Ok(Some(ContentSource::New(CutContent::File(CutFile {
             copy,
             stat,

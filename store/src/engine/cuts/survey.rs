@@ -26,7 +26,7 @@ use crate::folder::{Dir, FolderError, Found, Kind, Stat};
 use crate::ignored::{IGNORE_BYTES_MAX, Rules, is_ignore_file, is_own};
 use crate::name::Name;
 use crate::name::RelPath;
-use crate::placed::{LocalId, Placed, Seen};
+use crate::placed::{Placed, Seen};
 use crate::record::{Body, Record};
 use crate::securing::Obstacle;
 use crate::sqlite::files::{filled_wal, has_side_content, may_be_database};
@@ -119,7 +119,8 @@ impl Engine {
         if path.is_root() {
             return if mark.is_tree { self.mark_entries(service, path) } else { Ok(()) };
         }
-        let (row, record) = (self.row_at_path(path)?.map(|(_, row)| row), self.logged_at(path)?);
+        let (row, record) =
+            (self.rows().at_path(path)?.map(|(_, row)| row), self.index.record_at(path)?);
         let known = self.known_for_cut(&service.draft, path)?;
         let sight = match self.find_for_cut(&mut service.draft, path, record.as_ref())? {
             Finding::Exempt => {
@@ -137,7 +138,7 @@ impl Engine {
         let is_even = row
             .as_ref()
             .zip(record.as_ref())
-            .map_or(Ok(false), |(row, record)| self.is_as_logged(row, record))?;
+            .map_or(Ok(false), |(row, record)| self.rows().is_as_logged(row, record))?;
         let is_directory = known.iter().chain(&now).any(|it| it.kind == Kind::Directory)
             || record.as_ref().is_some_and(|it| it.body == Body::Directory);
         if is_directory
@@ -210,7 +211,7 @@ impl Engine {
     ) -> Result<Option<Stat>, Fatal> {
         Ok(match draft.entries.get(path) {
             Some(entry) => entry.as_ref().map(|it| it.seen.stat),
-            None => self.row_at_path(path)?.and_then(|(_, row)| row.seen).map(|it| it.stat),
+            None => self.rows().at_path(path)?.and_then(|(_, row)| row.seen).map(|it| it.stat),
         })
     }
 
@@ -243,7 +244,7 @@ impl Engine {
         }
         let stat = dir.look(&name).known().map_err(failed_at(path))?;
         if is_ignore_file(&name) && self.follows_rules_in(&dir)? {
-            if self.row_at_path(path)?.and_then(|(_, row)| row.seen).map(|it| it.stat.ctime)
+            if self.rows().at_path(path)?.and_then(|(_, row)| row.seen).map(|it| it.stat.ctime)
                 != stat.map(|it| it.ctime)
             {
                 self.ask_watch(WatchRequest::Examine(path.clone()));
@@ -291,6 +292,7 @@ impl Engine {
     /// Whether the ignore file of a directory is replicated as anywhere else. That of a new directory comes with the cut.
     fn follows_rules_in(&self, dir: &Dir) -> Result<bool, Interruption> {
         Ok(self
+            .rows()
             .is_known_directory(dir.path(), dir.stat_self().map_err(failed_at(dir.path()))?.ino)?)
     }
 
@@ -464,7 +466,7 @@ impl Engine {
     /// The file of the log at a path, if one with this `stat` may well have its content.
     fn origin_at(&self, path: RelPath, stat: &Stat) -> Result<Option<Origin>, Fatal> {
         let Some(Record { body: Body::File { size, content }, attributes, .. }) =
-            self.logged_at(&path)?
+            self.index.record_at(&path)?
         else {
             return Ok(None);
         };
@@ -512,15 +514,6 @@ impl Engine {
             Err(AttributesUnknown::Failed(_)) => Obstacle::Unreadable,
         };
         Err(Interruption::File(path.clone(), obstacle))
-    }
-
-    pub(super) fn row_at_path(&self, path: &RelPath) -> Result<Option<(LocalId, Placed)>, Fatal> {
-        let Some(id) = self.resolve_local(path)? else { return Ok(None) };
-        Ok(self.row(id)?.map(|row| (id, row)))
-    }
-
-    pub(super) fn logged_at(&self, path: &RelPath) -> Result<Option<Record>, Fatal> {
-        Ok(self.index.resolve(path)?.map_or(Ok(None), |file| self.index.record(file))?)
     }
 }
 

@@ -320,7 +320,7 @@ impl Engine {
     /// The log's version at a path came from this disk, although its row does not say so. Without that base, the file would
     /// conflict with its own former version.
     fn take_as_edit_of_log(&mut self, path: &RelPath) -> Result<(), Fatal> {
-        let mut seen = self.row_at_path(path)?.and_then(|(_, row)| row.seen);
+        let mut seen = self.rows().at_path(path)?.and_then(|(_, row)| row.seen);
         if seen.is_none()
             && let Found::Present(stat) = self.disk.folder.look(path)
             && stat.kind != Kind::Special

@@ -9,6 +9,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::content_id::ContentId;
+use crate::engine::deletions::exemptions::{
+    has_of_git, is_loose_object, is_part_of_pack, repository_of_refs,
+};
 use crate::engine::deletions::git_paths;
 use crate::engine::deletions::repositories::hash;
 use crate::engine::fatal::Fatal;
@@ -83,11 +86,9 @@ impl Engine {
 
     /// The directory of the folder that a path in one of git's files leads to.
     fn find_of_git(&self, from: &RelPath, written: &[u8]) -> Option<RelPath> {
-        git_paths::candidates(from, written).into_iter().find(|path| self.has_of_git(path, "HEAD"))
-    }
-
-    fn has_of_git(&self, directory: &RelPath, name: &str) -> bool {
-        self.disk.folder.look(&directory.join(&named(name))).may_exist()
+        git_paths::candidates(from, written)
+            .into_iter()
+            .find(|path| has_of_git(&self.disk.folder, path, "HEAD"))
     }
 
     fn read_index(&mut self, top: &RelPath) {
@@ -110,7 +111,7 @@ impl Engine {
 
     /// Whether a git command is changing one of these work trees.
     pub(in crate::engine) fn is_git_at_work(&self, tops: &BTreeSet<RelPath>) -> bool {
-        tops.iter().any(|top| self.has_of_git(&self.git_directory(top), "index.lock"))
+        tops.iter().any(|top| has_of_git(&self.disk.folder, &self.git_directory(top), "index.lock"))
     }
 
     /// The work trees of fresh deletions.
@@ -201,17 +202,6 @@ impl Engine {
         Ok(false)
     }
 
-    /// Whether a deleted path was an object or a ref of a repository that still has a place for packed ones. This asks the
-    /// disk, since the rows of a service are behind its cut.
-    pub(in crate::engine) fn is_packed_on_disk(&self, path: &RelPath) -> bool {
-        let Some((parent, name)) = path.split() else { return false };
-        let Some((objects, fan_out)) = parent.split() else { return false };
-        if is_loose_object(&fan_out, &name) || is_part_of_pack(&fan_out, &name) {
-            return self.has_of_git(&objects, "pack");
-        }
-        repository_of_refs(&parent).is_some_and(|it| self.has_of_git(&it, "packed-refs"))
-    }
-
     /// Whether a row was a table of refs, or the lock of one, in a repository that still has its list of tables. git
     /// writes a table for each ref of a push, and deletes it when it merges tables.
     fn is_merged_table(&self, row: &Placed) -> Result<bool, Fatal> {
@@ -243,39 +233,10 @@ impl Engine {
     }
 }
 
-/// The repository whose `refs` contain a directory.
-fn repository_of_refs(directory: &RelPath) -> Option<RelPath> {
-    let mut at = directory.clone();
-    while let Some((parent, name)) = at.split() {
-        if name.as_bytes() == b"refs" {
-            return Some(parent);
-        }
-        at = parent;
-    }
-    None
-}
-
 /// The contents that the files of packed refs would have. The lines are an object id and a name.
 fn values_of_refs(packed: &[u8]) -> BTreeSet<ContentId> {
     let lines = packed.split(|byte| *byte == b'\n');
     let ids = lines.filter_map(|line| line.split(|byte| *byte == b' ').next());
     let ids = ids.filter(|id| matches!(id.len(), 40 | 64) && id.iter().all(u8::is_ascii_hexdigit));
     ids.map(|id| ContentId::of(&[id, b"\n"].concat())).collect()
-}
-
-/// Whether the names are those of a git object and its directory: `ab/cdef...`, by SHA-1 or SHA-256
-/// (gitrepository-layout(5)).
-fn is_loose_object(directory: &Name, name: &Name) -> bool {
-    let is_hex = |name: &Name| name.as_bytes().iter().all(u8::is_ascii_hexdigit);
-    directory.as_bytes().len() == 2
-        && matches!(name.as_bytes().len(), 38 | 62)
-        && is_hex(directory)
-        && is_hex(name)
-}
-
-/// Whether the names are those of a pack, or of a file that belongs to one, and of their directory: `pack/pack-ID.*`.
-fn is_part_of_pack(directory: &Name, name: &Name) -> bool {
-    let id = name.as_bytes().strip_prefix(b"pack-").unwrap_or_default();
-    let digits = id.iter().take_while(|byte| byte.is_ascii_hexdigit()).count();
-    directory.as_bytes() == b"pack" && matches!(digits, 40 | 64)
 }

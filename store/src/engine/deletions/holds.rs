@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use crate::breaker::{Breaker, Verdict};
+use crate::engine::deletions::exemptions::is_never_held;
 use crate::engine::deletions::held_deletions::{HoldFacts, HoldKind, chosen};
 use crate::engine::deletions::losses::Fate;
 use crate::engine::disk::state_dir::files_called;
@@ -59,7 +60,7 @@ impl Engine {
             Some(base) => (self.index.path_of(base.id)?, base.view.body == Body::Directory),
             None => (self.path_of_row(row.parent)?.map(|it| it.join(&row.name)), false),
         };
-        Ok(path.is_some_and(|path| self.is_never_held(&path, is_directory)))
+        Ok(path.is_some_and(|path| is_never_held(&self.index, &path, is_directory)))
     }
 
     /// Releases the held changes that a new rule `hold=never` covers.

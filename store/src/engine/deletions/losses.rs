@@ -14,7 +14,6 @@ use crate::engine::state::Engine;
 use crate::name::RelPath;
 use crate::placed::LocalId;
 use crate::record::{Body, FileId, Record};
-use crate::rules::Holding;
 
 /// Files with one content that are checked for remaining copies; more count as deleted.
 const COPIES_MAX: usize = 1_024;
@@ -92,11 +91,6 @@ impl Engine {
             deletions.push(Deletion { row: id, file, parent: row.parent, path, kind });
         }
         Ok(deletions)
-    }
-
-    /// Whether the rule `hold=never` covers a path.
-    pub(in crate::engine) fn is_never_held(&self, path: &RelPath, is_directory: bool) -> bool {
-        self.index.rules().policy(path.as_bytes(), is_directory).hold == Holding::Never
     }
 
     /// The files and symlinks among these deletions whose contents no remaining file has.

@@ -10,6 +10,7 @@
 mod bystanders;
 mod emptied;
 mod escaped;
+pub(super) mod exemptions;
 mod git;
 mod git_paths;
 pub(super) mod held_deletions;

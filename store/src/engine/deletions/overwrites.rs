@@ -15,6 +15,7 @@ use crate::breaker::Verdict;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::engine::cluster::peer_requests::PeerRequest;
 use crate::engine::cluster::peer_status_cache::ANSWER_MS;
+use crate::engine::deletions::exemptions::{is_in_snapshot, is_never_held};
 use crate::engine::deletions::held_deletions::{HoldFacts, HoldKind};
 use crate::engine::deletions::losses::{DeletedKind, Deletion, Fate, Loss};
 use crate::engine::deletions::overwrite_count::{DraftCount, HistoryCost};
@@ -302,11 +303,8 @@ impl Engine {
         let state = &self.deletions.overwrites;
         let needed =
             state.pinned_bytes.saturating_add(drafted_bytes).saturating_add(version.bytes());
-        self.is_in_snapshot(version) && needed <= state.count.pinnable_bytes.max(ROOM_MIN.bytes)
-    }
-
-    pub(in crate::engine) fn is_in_snapshot(&self, version: DisplacedVersion) -> bool {
-        self.index.snapshots().all().iter().any(|snapshot| snapshot.index >= version.made)
+        is_in_snapshot(&self.index, version)
+            && needed <= state.count.pinnable_bytes.max(ROOM_MIN.bytes)
     }
 
     /// Whether a file is rewritten again and again. Only a few count as that, so that a mass cannot pass in this way.
@@ -333,7 +331,7 @@ impl Engine {
         let brake = draft.brake.as_ref().unwrap_or(&state.count.brake);
         let pinned = state.pinned_bytes.saturating_add(draft.pinned_bytes);
         let is_mass = brake.weigh(state.rule, ROOM_MIN, version) == Verdict::Hold
-            || self.is_in_snapshot(version)
+            || is_in_snapshot(&self.index, version)
                 && pinned.saturating_add(version.bytes()) > ROOM_MIN.bytes;
         if !is_mass && version.bytes() <= ROOM_MIN.bytes {
             return Ok(true);
@@ -506,7 +504,7 @@ impl Engine {
             self.checkpoint_within(STORE_MS);
             return Ok(None);
         }
-        if touch.path.as_ref().is_some_and(|path| self.is_never_held(path, false)) {
+        if touch.path.as_ref().is_some_and(|path| is_never_held(&self.index, path, false)) {
             return Ok(None);
         }
         let last = self.index.position().index.previous();

@@ -7,6 +7,7 @@
 use crate::agreed::level::Level;
 use crate::breaker::WINDOW_MS;
 use crate::content_id::ContentId;
+use crate::engine::deletions::exemptions::is_never_held;
 use crate::engine::deletions::held_deletions::HoldKind;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::wall_clock::wall_ms;
@@ -120,8 +121,8 @@ impl Engine {
             if record.body != Body::Directory
                 && let Some(then) = ignored_as(path)
                 && now.certainly_by(path, false).is_none()
-                && !self.is_never_held(path, false)
-                && !self.is_never_held(&then, false)
+                && !is_never_held(&self.index, path, false)
+                && !is_never_held(&self.index, &then, false)
             {
                 found.push(path.clone());
             }

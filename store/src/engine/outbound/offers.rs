@@ -5,14 +5,13 @@ use std::collections::BTreeSet;
 use pickbox_raft::core::ids::NodeId;
 use pickbox_raft::core::members::{MemberRole, Members};
 
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use crate::content_id::INLINE_BYTES_MAX;
 use crate::contents::message::OfferRefusal;
 use crate::contents::{ContentCommand, OfferRequest, OfferedFile, Quorum, Reading, Ticket};
 use crate::engine::fatal::Fatal;
-use crate::engine::outbound::transfers::{large_content, words};
+use crate::engine::outbound::transfers::{basis_of, words};
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
-use crate::history_rows::HistoryFilter;
 use crate::placed::{LocalId, Placed};
 
 impl Engine {
@@ -76,21 +75,10 @@ impl Engine {
         let ticket = self.contents.new_ticket();
         self.pending.begin_offer(id, ticket, seen.stat);
         self.goes_out(id)?;
-        let basis = self.basis_of(row)?;
+        let basis = basis_of(&self.index, row)?;
         let request = OfferRequest { ticket, file, expect, reading, basis, peers, quorum };
         self.out.push_back(Outgoing::Content(ContentCommand::Offer(request)));
         Ok(Some(ticket))
-    }
-
-    /// The version of which a row is an edit, if that and the one before had the same permissions. Receivers patch their
-    /// spare of the latter, and may not have learnt of new permissions yet.
-    pub(in crate::engine) fn basis_of(&self, row: &Placed) -> Result<Option<ContentId>, Fatal> {
-        let Some((seen, base)) = row.seen.as_ref().zip(row.base.as_ref()) else { return Ok(None) };
-        let before = self.index.newest_history(&HistoryFilter::File(base.id), 1)?.pop();
-        let both = before.zip(self.index.record(base.id)?);
-        let has_same_rights = base.view.attributes.has_rights_of(&seen.attributes())
-            && both.is_none_or(|(before, now)| now.attributes.has_rights_of(&before.attributes));
-        Ok(if has_same_rights { large_content(&base.view.body) } else { None })
     }
 
     /// The members changed, so all offers need another majority and go to other nodes.

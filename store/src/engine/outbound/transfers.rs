@@ -8,7 +8,9 @@ use pickbox_raft::core::ids::NodeId;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::message::OfferRefusal;
 use crate::contents::{AdvancingOffers, FetchFailure, Ticket, TransferProgress, TransferSubject};
-use crate::placed::LocalId;
+use crate::history_rows::HistoryFilter;
+use crate::index::{Index, IndexError};
+use crate::placed::{LocalId, Placed};
 use crate::record::{Body, Record};
 use crate::transfers::{Direction, TransferCounts};
 
@@ -163,4 +165,18 @@ pub(in crate::engine) fn large_content(body: &Body) -> Option<ContentId> {
         Body::File { content, size } if size > INLINE_BYTES_MAX => Some(content),
         _ => None,
     }
+}
+
+/// The version of which a row is an edit, if that and the one before had the same permissions. Receivers patch their
+/// spare of the latter, and may not have learnt of new permissions yet.
+pub(in crate::engine) fn basis_of(
+    index: &Index,
+    row: &Placed,
+) -> Result<Option<ContentId>, IndexError> {
+    let Some((seen, base)) = row.seen.as_ref().zip(row.base.as_ref()) else { return Ok(None) };
+    let before = index.newest_history(&HistoryFilter::File(base.id), 1)?.pop();
+    let both = before.zip(index.record(base.id)?);
+    let has_same_rights = base.view.attributes.has_rights_of(&seen.attributes())
+        && both.is_none_or(|(before, now)| now.attributes.has_rights_of(&before.attributes));
+    Ok(if has_same_rights { large_content(&base.view.body) } else { None })
 }

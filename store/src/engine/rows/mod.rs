@@ -4,6 +4,7 @@
 //! The rows share a transaction with the agreed tree, so the [`Index`] is an argument here.
 
 pub(super) mod journal_file;
+mod relations;
 #[cfg(test)]
 mod tests;
 

@@ -7,6 +7,7 @@ use super::evidence::shows_writes;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::live_file::is_damage;
 use crate::engine::inbound::displaced::Written;
+use crate::engine::outbound::wall_clock::is_long_unchanged;
 use crate::engine::state::Engine;
 use crate::folder::{Dir, Kind};
 use crate::lease::Lease;
@@ -18,7 +19,7 @@ impl Engine {
     /// Call this right before the file of a row leaves the folder: the rename changes its ctime.
     pub(in crate::engine) fn was_written(&self, id: LocalId, row: &Placed, dir: &Dir) -> Written {
         let Some(seen @ Seen { stat, .. }) = &row.seen else { return Written::Maybe };
-        let would_show = shows_writes(stat) || self.is_long_unchanged(stat);
+        let would_show = shows_writes(stat) || is_long_unchanged(&self.disk.folder, stat);
         let is_untouched = stat.kind == Kind::File
             && stat.size <= INLINE_BYTES_MAX
             && would_show

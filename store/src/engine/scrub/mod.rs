@@ -37,8 +37,6 @@ use crate::scrub::{Findings, ScrubReport};
 
 /// Rotten files that may wait for their contents. The next scrub finds any others again.
 const ROTTEN_MAX: usize = 4_096;
-/// After this time, the event of any write that shares a file's change time has come.
-const EVENTS_SETTLED_SECS: i64 = 60;
 
 /// The rot that this node knows of.
 #[derive(Debug, Default)]

@@ -5,15 +5,15 @@
 
 use std::collections::BTreeSet;
 
+use super::ROTTEN_MAX;
 use super::evidence::{WriteRisk, shows_writes};
 use super::suspects::RotSuspect;
-use super::{EVENTS_SETTLED_SECS, ROTTEN_MAX};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::UNREADABLE;
 use crate::contents::live_file::is_damage;
 use crate::cuts::open::IoMode;
 use crate::engine::fatal::Fatal;
-use crate::engine::outbound::wall_clock::wall_time;
+use crate::engine::outbound::wall_clock::is_long_unchanged;
 use crate::engine::ports::{Outgoing, WatchRequest};
 use crate::engine::state::Engine;
 use crate::folder::Stat;
@@ -84,7 +84,7 @@ impl Engine {
             return Ok(false);
         }
         // The engine also asks after it has discarded a look, which may have been of a write.
-        let is_certain = self.is_long_unchanged(&seen.stat)
+        let is_certain = is_long_unchanged(&self.disk.folder, &seen.stat)
             || shows_writes(&seen.stat) && !hint.has(Hint::ASKED)
             || self.scrubs.suspects.get(id).is_some_and(|suspect| suspect.found == found);
         Ok(is_certain && self.has_scanned() && self.suspect_rot((id, row), found, None)?)
@@ -100,7 +100,7 @@ impl Engine {
         let (Some(content), Some(seen)) = (row.content(), &row.seen) else { return Ok(false) };
         Ok(content != found
             && seen.stat.same_content_hint(stat)
-            && (shows_writes(&seen.stat) || self.is_long_unchanged(&seen.stat))
+            && (shows_writes(&seen.stat) || is_long_unchanged(&self.disk.folder, &seen.stat))
             // The content of these rows is that of a copy.
             && !self.databases.has(id)
             && !self.needs_database_copy(row)
@@ -274,10 +274,5 @@ impl Engine {
         self.scrubs.suspects.remove(id);
         self.forget_content(id)?;
         self.settle(id)
-    }
-
-    /// Whether the event of any write that shares the change time of a file has come.
-    pub(in crate::engine) fn is_long_unchanged(&self, stat: &Stat) -> bool {
-        wall_time(&self.disk.folder).secs.saturating_sub(stat.ctime.secs) > EVENTS_SETTLED_SECS
     }
 }

@@ -5,6 +5,7 @@ use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::UNREADABLE;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
+use crate::engine::outbound::wall_clock::is_long_unchanged;
 use crate::engine::row_view::is_unchanged;
 use crate::engine::scrub::evidence::{
     WriteRisk, excludes_writes, is_explained, remaining_risk, shows_writes,
@@ -137,7 +138,7 @@ impl Engine {
         if gone.is_none_or(|(_, _, ctime)| *ctime != Some(now.ctime))
             || hint.has(Hint::WROTE.with(Hint::HOT))
             // The first scan reads files again that may have changed within one tick.
-            || self.has_scanned() && !shows_writes(now) && !self.is_long_unchanged(now)
+            || self.has_scanned() && !shows_writes(now) && !is_long_unchanged(&self.disk.folder, now)
         {
             return Ok(None);
         }

@@ -1,0 +1,61 @@
+//! Losses that no guard counts, with or without cuts.
+
+use crate::brake::DisplacedVersion;
+use crate::folder::Folder;
+use crate::index::Index;
+use crate::name::{Name, RelPath};
+use crate::rules::Holding;
+
+/// Whether the rule `hold=never` covers a path.
+pub(in crate::engine) fn is_never_held(index: &Index, path: &RelPath, is_directory: bool) -> bool {
+    index.rules().policy(path.as_bytes(), is_directory).hold == Holding::Never
+}
+
+/// Whether a snapshot keeps a version.
+pub(in crate::engine) fn is_in_snapshot(index: &Index, version: DisplacedVersion) -> bool {
+    index.snapshots().all().iter().any(|snapshot| snapshot.index >= version.made)
+}
+
+/// Whether a deleted path was an object or a ref of a repository that still has a place for packed ones. This asks the
+/// disk, since the rows of a service are behind its cut.
+pub(in crate::engine) fn is_packed_on_disk(folder: &Folder, path: &RelPath) -> bool {
+    let Some((parent, name)) = path.split() else { return false };
+    let Some((objects, fan_out)) = parent.split() else { return false };
+    if is_loose_object(&fan_out, &name) || is_part_of_pack(&fan_out, &name) {
+        return has_of_git(folder, &objects, "pack");
+    }
+    repository_of_refs(&parent).is_some_and(|it| has_of_git(folder, &it, "packed-refs"))
+}
+
+/// The repository whose `refs` contain a directory.
+pub(super) fn repository_of_refs(directory: &RelPath) -> Option<RelPath> {
+    let mut at = directory.clone();
+    while let Some((parent, name)) = at.split() {
+        if name.as_bytes() == b"refs" {
+            return Some(parent);
+        }
+        at = parent;
+    }
+    None
+}
+
+/// Whether the names are those of a git object and its directory: `ab/cdef...`, by SHA-1 or SHA-256
+/// (gitrepository-layout(5)).
+pub(super) fn is_loose_object(directory: &Name, name: &Name) -> bool {
+    let is_hex = |name: &Name| name.as_bytes().iter().all(u8::is_ascii_hexdigit);
+    directory.as_bytes().len() == 2
+        && matches!(name.as_bytes().len(), 38 | 62)
+        && is_hex(directory)
+        && is_hex(name)
+}
+
+/// Whether the names are those of a pack, or of a file that belongs to one, and of their directory: `pack/pack-ID.*`.
+pub(super) fn is_part_of_pack(directory: &Name, name: &Name) -> bool {
+    let id = name.as_bytes().strip_prefix(b"pack-").unwrap_or_default();
+    let digits = id.iter().take_while(|byte| byte.is_ascii_hexdigit()).count();
+    directory.as_bytes() == b"pack" && matches!(digits, 40 | 64)
+}
+
+pub(super) fn has_of_git(folder: &Folder, directory: &RelPath, name: &str) -> bool {
+    folder.look(&directory.join(&Name::made(name.to_owned()))).may_exist()
+}

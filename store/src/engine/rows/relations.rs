@@ -1,0 +1,103 @@
+//! Relates rows to the agreed tree: their files, their places and their actual state.
+
+use super::RowReader;
+use crate::engine::row_view::{Actual, agreed_version, place_in_log};
+use crate::folder::Stat;
+use crate::index::IndexError;
+use crate::name::{Name, RelPath};
+use crate::placed::{LocalId, Placed, Tables};
+use crate::reconcile::{Agreed, Decision, Place, View, reconcile};
+use crate::record::{FileId, Record};
+
+/// Rows of a directory that are read together.
+const CHILDREN_PAGE: usize = 1024;
+
+impl<'a> RowReader<'a> {
+    pub(in crate::engine) fn tables(self) -> Result<Tables<'a>, IndexError> {
+        Tables::of(self.index)
+    }
+
+    pub(in crate::engine) fn at_path(
+        self,
+        path: &RelPath,
+    ) -> Result<Option<(LocalId, Placed)>, IndexError> {
+        let Some(id) = self.resolve(path)? else { return Ok(None) };
+        Ok(self.get(id)?.map(|row| (id, row)))
+    }
+
+    /// The next rows in a directory, in pages by name. `after` is the last name of the previous page and moves on.
+    /// `None` after the last page.
+    pub(in crate::engine) fn next_children(
+        self,
+        directory: LocalId,
+        after: &mut Option<Name>,
+    ) -> Result<Option<Vec<(Name, LocalId)>>, IndexError> {
+        let page = self.tables()?.children(directory, after.as_ref(), CHILDREN_PAGE)?;
+        if let Some((last, _)) = page.last() {
+            *after = Some(last.clone());
+        }
+        Ok(Some(page).filter(|page| !page.is_empty()))
+    }
+
+    /// The `stat` that the file of a row had when it was seen last; `None` if it is gone.
+    pub(in crate::engine) fn seen_stat(self, id: LocalId) -> Result<Option<Stat>, IndexError> {
+        Ok(self.tables()?.shared(id)?.and_then(|row| row.seen.as_ref().map(|seen| seen.stat)))
+    }
+
+    /// The file of the log that a row stands for; `None` if the log does not have it.
+    pub(in crate::engine) fn file_of(self, id: LocalId) -> Result<Option<FileId>, IndexError> {
+        if id == LocalId::ROOT {
+            return Ok(Some(FileId::ROOT));
+        }
+        Ok(self.tables()?.shared(id)?.and_then(|row| row.base.as_ref().map(|base| base.id)))
+    }
+
+    pub(in crate::engine) fn place_of(self, row: &Placed) -> Result<Place, IndexError> {
+        if let (LocalId::QUARANTINE, Some(base)) = (row.parent, &row.base) {
+            // The engine moved it to quarantine, not a user, so its place did not change.
+            return Ok(base.view.place.clone());
+        }
+        Ok(Place { parent: self.file_of(row.parent)?, name: row.name.clone() })
+    }
+
+    /// The actual state of a row's file: the third picture.
+    pub(in crate::engine) fn actual(self, row: &Placed) -> Result<Actual, IndexError> {
+        let Some(seen) = &row.seen else { return Ok(Actual::Gone) };
+        let Some(body) = seen.body.clone().filter(|_| !seen.lacks_names()) else {
+            return Ok(Actual::Unread);
+        };
+        let place = self.place_of(row)?;
+        Ok(Actual::Known(View { body, attributes: seen.attributes(), place }))
+    }
+
+    pub(in crate::engine) fn agreed_of(self, record: &Record) -> Agreed {
+        agreed_version(record, self.rule)
+    }
+
+    /// Whether a row has the version, the place and the attributes of a record.
+    pub(in crate::engine) fn is_as_logged(
+        self,
+        row: &Placed,
+        record: &Record,
+    ) -> Result<bool, IndexError> {
+        let Some(actual) = self.actual(row)?.known().filter(|it| it.place == place_in_log(record))
+        else {
+            return Ok(false);
+        };
+        Ok(row.base.as_ref().map(|it| it.id) == self.index.lookup(record.parent, &record.name)?
+            && reconcile(Some(&self.agreed_of(record)), row.base.as_ref(), Some(&actual))
+                == Decision::Nothing)
+    }
+
+    /// Whether the directory with this inode has its row and its record at a path.
+    pub(in crate::engine) fn is_known_directory(
+        self,
+        path: &RelPath,
+        ino: u64,
+    ) -> Result<bool, IndexError> {
+        let Some(id) = self.resolve(path)? else { return Ok(false) };
+        let (is_seen, file) =
+            (self.seen_stat(id)?.is_some_and(|it| it.ino == ino), self.file_of(id)?);
+        Ok(id == LocalId::ROOT || is_seen && file.is_some() && file == self.index.resolve(path)?)
+    }
+}
