@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use crossbeam_channel::Sender;
 use pickbox_types::name::RelPath;
+use pickbox_types::observation::Question;
 
 use crate::services::ServiceFlush;
 use crate::watcher::Watcher;
@@ -37,7 +38,7 @@ struct Barrier {
 #[derive(Debug)]
 enum Waiter {
     Caller(Sender<()>),
-    Flush(u64),
+    Flush(Question),
 }
 
 impl Barriers {
@@ -47,13 +48,18 @@ impl Barriers {
     }
 
     /// Adds an [`Ask::Flush`](crate::Ask::Flush).
-    pub(crate) fn flush(&mut self, id: u64, watcher: &mut Watcher, now: Instant) {
+    pub(crate) fn flush(&mut self, id: Question, watcher: &mut Watcher, now: Instant) {
         watcher.walk_soon(now);
         self.push(Waiter::Flush(id), watcher);
     }
 
     /// Adds an [`Ask::FlushService`](crate::Ask::FlushService).
-    pub(crate) fn flush_service(&mut self, id: u64, directory: RelPath, watcher: &mut Watcher) {
+    pub(crate) fn flush_service(
+        &mut self,
+        id: Question,
+        directory: RelPath,
+        watcher: &mut Watcher,
+    ) {
         self.of_services.push(ServiceFlush::begin(id, directory, watcher));
     }
 

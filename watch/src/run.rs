@@ -12,7 +12,7 @@ use pickbox_fs::Folder;
 use pickbox_raft::clock;
 use pickbox_types::ignored::Ignored;
 use pickbox_types::name::RelPath;
-use pickbox_types::observation::{OwnService, Sighting, WatchFocus};
+use pickbox_types::observation::{OwnService, Question, Sighting, WatchFocus};
 use pickbox_types::rules::RuleSet;
 
 use crate::barriers::{Asks, Barriers};
@@ -53,9 +53,9 @@ pub enum Ask {
     /// As `Sync`, but without delays: temporary names and deletions are examined at once, and
     /// directories without a watch are listed. The answer is a [`Sighting::Flushed`] after the
     /// sightings of everything written before.
-    Flush(u64),
+    Flush(Question),
     /// The same for the directory of a service only.
-    FlushService(u64, RelPath),
+    FlushService(Question, RelPath),
     /// Report the changes of services ahead of others.
     Focus(WatchFocus),
     /// Send the current counts.

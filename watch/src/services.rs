@@ -6,7 +6,7 @@ use std::time::Instant;
 use foldhash::HashMap;
 use pickbox_types::ignored::is_ignore_file;
 use pickbox_types::name::RelPath;
-use pickbox_types::observation::{Place, WatchFocus};
+use pickbox_types::observation::{Place, Question, WatchFocus};
 use pickbox_types::zones::Zone;
 
 use crate::barriers::Asks;
@@ -17,7 +17,7 @@ use crate::watcher::Watcher;
 /// The flush of a service's directory.
 #[derive(Debug)]
 pub(crate) struct ServiceFlush {
-    id: u64,
+    id: Question,
     directory: RelPath,
     /// The last walk whose marks were made due for it.
     hurried_walk: Option<u64>,
@@ -26,7 +26,7 @@ pub(crate) struct ServiceFlush {
 }
 
 impl ServiceFlush {
-    pub(crate) fn begin(id: u64, directory: RelPath, watcher: &mut Watcher) -> Self {
+    pub(crate) fn begin(id: Question, directory: RelPath, watcher: &mut Watcher) -> Self {
         watcher.sweep_at(&directory);
         watcher.retry_unlisted_for_cut(&directory);
         Self { id, directory, hurried_walk: None, awaited: None }
@@ -150,7 +150,7 @@ mod tests {
     /// What is reported until a flush is answered: the number of files of the burst, and the other paths.
     fn flush(rig: &mut Rig) -> (usize, Vec<String>) {
         rig.watcher.drain(rig.now).unwrap();
-        let mut flush = ServiceFlush::begin(1, app(), &mut rig.watcher);
+        let mut flush = ServiceFlush::begin(Question::Flush(1), app(), &mut rig.watcher);
         while !flush.pass(&mut rig.watcher, Asks::Done, rig.now) {
             assert!(rig.watcher.step_fresh(100, rig.now) || rig.watcher.hand_on(rig.now));
         }

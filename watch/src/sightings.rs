@@ -7,7 +7,7 @@ use inotify::EventMask;
 use pickbox_fs::{Dir, FolderError, Found, Kind, Stat};
 use pickbox_types::ignored::is_ignore_file;
 use pickbox_types::name::{Name, RelPath};
-use pickbox_types::observation::{Flushed, Hint, Observation, Place, Seen, Sighting};
+use pickbox_types::observation::{Flushed, Hint, Observation, Place, Question, Seen, Sighting};
 use pickbox_types::time::Time;
 use pickbox_types::zones::Zone;
 use rustix::io::Errno;
@@ -477,7 +477,7 @@ impl Watcher {
     }
 
     /// Answers a flush when all marks up to `noted` are reported.
-    pub(crate) fn flushed(&mut self, id: u64, noted: u64) {
+    pub(crate) fn flushed(&mut self, id: Question, noted: u64) {
         self.report_cut_marks();
         let (mut open_count, mut open) = (0, Vec::new());
         for key in self.dirty.open_before(noted).filter(|key| !self.is_cut(key)) {

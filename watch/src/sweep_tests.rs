@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use pickbox_fs::Folder;
 use pickbox_types::name::{Name, RelPath};
-use pickbox_types::observation::{Hint, Observation, Sighting};
+use pickbox_types::observation::{Hint, Observation, Question, Sighting};
 
 use crate::barriers::{Asks, Barriers};
 use crate::hot::{HotPolicy, HotRules};
@@ -287,7 +287,7 @@ fn a_flush_waits_for_its_own_sweep_and_for_no_later_one() {
     let (mut barriers, mut sightings, now) = (Barriers::default(), Vec::new(), rig.now);
     for id in 0..500 {
         rig.watcher.doubted.extend(rig.watcher.root());
-        barriers.flush(id, &mut rig.watcher, now);
+        barriers.flush(Question::Flush(id), &mut rig.watcher, now);
         rig.watcher.step_walk(1, now);
         rig.watcher.hand_on(now);
         sightings.extend(rig.watcher.outbox.drain(..));

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, bounded};
 use pickbox_fs::Folder;
 use pickbox_types::content_id::ContentId;
-use pickbox_types::observation::{Flushed, Hint, Observation, Seen, Sighting};
+use pickbox_types::observation::{Flushed, Hint, Observation, Question, Seen, Sighting};
 
 use crate::{Ask, Counts, Handle, Watch, WatchOptions};
 
@@ -58,12 +58,12 @@ fn status(handle: &Handle) -> Counts {
 /// Requests a flush and takes sightings up to its answer. Returns the names in them, and the
 /// answer.
 fn flush(handle: &Handle, sightings: &Receiver<Sighting>, id: u64) -> (Vec<String>, Flushed) {
-    handle.ask(Ask::Flush(id)).unwrap();
+    handle.ask(Ask::Flush(Question::Flush(id))).unwrap();
     let mut names = Vec::new();
     loop {
         match sightings.recv_timeout(PATIENCE).expect("an answer") {
             Sighting::Flushed(flushed) => {
-                assert_eq!(flushed.id, id);
+                assert_eq!(flushed.id, Question::Flush(id));
                 return (names, flushed);
             }
             other => names.extend(other.into_looks().iter().map(|look| look.path.to_string())),

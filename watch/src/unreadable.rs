@@ -77,7 +77,7 @@ mod tests {
 
     use pickbox_fs::simulated::FileSystem;
     use pickbox_types::name::RelPath;
-    use pickbox_types::observation::{OwnService, Seen, Sighting, WatchRequest};
+    use pickbox_types::observation::{OwnService, Question, Seen, Sighting, WatchRequest};
     use rustix::io::Errno;
 
     use super::*;
@@ -168,7 +168,10 @@ mod tests {
         world.all_succeeds();
         world.fs.write("folder/d/new/f", b"text").unwrap();
         for (flush, is_listed) in [(1, true), (2, false)] {
-            world.steps.ask(WatchRequest::FlushService(flush, directory.clone()), world.now);
+            world.steps.ask(
+                WatchRequest::FlushService(Question::Cut(flush), directory.clone()),
+                world.now,
+            );
             assert_eq!(has_listed(&world.after(Duration::ZERO), "d/new"), is_listed);
         }
     }

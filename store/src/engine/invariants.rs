@@ -241,7 +241,7 @@ impl Engine {
         }
         // Rows in a directory with a new identity are compared by the next draft.
         let is_exempt = !self.sightings.renamed.is_empty()
-            || self.path_of_row(id)?.is_some_and(|it| self.awaits_cut(&it));
+            || self.path_of_row(id)?.is_some_and(|it| self.cuts.may_find_changes(&it));
         // The first scan may have failed to reach it, and the status says so.
         // What is below a directory in quarantine is listed when that returns.
         let is_unreached = !self.sightings.left_out.is_empty() || self.path_of_row(id)?.is_none();

@@ -16,6 +16,7 @@
 mod clients;
 mod clock;
 mod cluster;
+mod cut_adapter;
 mod cuts;
 mod databases;
 mod deletions;

@@ -8,6 +8,7 @@ use pickbox_raft::api::{Delivery, Role};
 
 use crate::engine::clock::TICK_MS;
 use crate::engine::cluster::peer_codec;
+use crate::engine::cuts::CutEvent;
 use crate::engine::deliveries::Deliveries;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
@@ -17,7 +18,7 @@ use crate::engine::ports::{Answer, Channels, Event, Outgoing, Reached, Taken};
 use crate::engine::sightings::owed_walk::Walk;
 use crate::engine::state::Engine;
 use crate::name::RelPath;
-use crate::observation::{Hint, Observation, Seen, Sighting};
+use crate::observation::{Hint, Observation, Question, Seen, Sighting};
 
 /// Events of one channel that are taken before those of the others.
 const EVENTS_PER_TURN: usize = 64;
@@ -144,7 +145,7 @@ impl Engine {
         self.ending_turn()?;
         self.readers_turn()?;
         self.end_database_writes(Duration::ZERO)?;
-        self.cuts_turn()?;
+        self.cuts_pass()?;
         if is_full {
             self.release_log();
             self.refuse_writes_without_space();
@@ -302,7 +303,7 @@ impl Engine {
                 Ok(()) => return ControlFlow::Break(()),
                 Err(_) => None,
             },
-            recv(self.cuts.bell()) -> _ => None,
+            recv(self.cut_bell.heard) -> _ => None,
             recv(channels.deliveries) -> delivery => delivery.ok().map(Event::Log),
             recv(channels.requests) -> request => request.ok().map(Event::Request),
             recv(channels.contents) -> event => event.ok().map(Event::Content),
@@ -457,11 +458,13 @@ impl Engine {
                 self.find_root();
                 Ok(())
             }
-            Sighting::Flushed(flushed) if self.cut_flushed(flushed.id)? => Ok(()),
-            Sighting::Flushed(flushed) if self.round_flushed(flushed.id)? => Ok(()),
-            Sighting::Flushed(flushed) if self.suspects_flushed(flushed.id)? => Ok(()),
-            Sighting::Flushed(flushed) if self.folder_check_flushed(&flushed)? => Ok(()),
-            Sighting::Flushed(flushed) => self.flushed(&flushed),
+            Sighting::Flushed(flushed) => match flushed.id {
+                Question::Flush(number) => self.flushed(number, &flushed),
+                Question::Cut(number) => self.step_cuts(CutEvent::Marked(number)),
+                Question::Round(number) => self.round_flushed(number),
+                Question::Rot(number) => self.suspects_flushed(number),
+                Question::FolderCheck(number) => self.folder_check_flushed(number, &flushed),
+            },
         }
     }
 
@@ -502,7 +505,7 @@ impl Engine {
             self.outbound_deadline(),
             self.clients_deadline(),
             self.last_changes_deadline(),
-            self.cuts_deadline(),
+            self.cuts.deadline(self.clock.now_ms),
             self.guard_deadline(),
             self.scrubs.deadline(),
             self.forgetting_deadline(),

@@ -8,6 +8,7 @@ use crate::content_id::ContentId;
 use crate::engine::clients::Clients;
 use crate::engine::clock::Clock;
 use crate::engine::cluster::{ClusterState, Metrics};
+use crate::engine::cut_adapter::Bell;
 use crate::engine::cuts::Cuts;
 use crate::engine::databases::Databases;
 use crate::engine::deletions::Deletions;
@@ -60,6 +61,7 @@ pub struct Engine {
     pub(super) writers: Writers,
     pub(super) lags: Lags,
     pub(super) cuts: Cuts,
+    pub(super) cut_bell: Bell,
     pub(super) metrics: Metrics,
 }
 

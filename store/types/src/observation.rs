@@ -213,15 +213,38 @@ impl Observation {
     }
 }
 
+/// Who waits for the watcher to report all earlier changes. Each part of the engine numbers its own questions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Question {
+    /// Clients that flush.
+    Flush(u64),
+    /// The next cut of a service.
+    Cut(u64),
+    /// A round that orders the commits of databases with the files beside them.
+    Round(u64),
+    /// Files that may be rotten, unless the event of a write is still on its way.
+    Rot(u64),
+    /// The comparison of the folder with the log by `fsck`.
+    FolderCheck(u64),
+}
+
 /// The end of a flush, with the files that it could not wait for.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Flushed {
-    /// The id that the request had.
-    pub id: u64,
+    /// The question that it answers.
+    pub id: Question,
     /// Number of files that changed before the flush and are open for writing.
     pub open_count: usize,
     /// Some of these files.
     pub open: Vec<RelPath>,
+}
+
+impl Flushed {
+    /// The answer when no file is open.
+    #[must_use]
+    pub fn without_open_files(id: Question) -> Self {
+        Self { id, open_count: 0, open: Vec::new() }
+    }
 }
 
 /// The moment that the copy of a database shows. Each file that was complete then has been reported, or will be with
@@ -361,9 +384,9 @@ pub enum WatchRequest {
     /// Walk this directory again.
     Rescan(RelPath),
     /// Send [`Sighting::Flushed`] when everything written before has been reported (trap T28).
-    Flush(u64),
+    Flush(Question),
     /// The same for the directory of a service only.
-    FlushService(u64, RelPath),
+    FlushService(Question, RelPath),
     /// Report the changes of services ahead of others.
     Focus(WatchFocus),
     /// New ignore rules: ignored paths are neither watched nor observed.

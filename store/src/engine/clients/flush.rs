@@ -30,7 +30,7 @@ use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
 use crate::ignored::IGNORE_FILE;
 use crate::name::RelPath;
-use crate::observation::Flushed;
+use crate::observation::{Flushed, Question};
 use crate::placed::LocalId;
 use crate::writers::Reach;
 use crate::zones::Zone;
@@ -72,20 +72,15 @@ impl Engine {
         }
         for (id, zone) in self.clients.barriers.flushes.next_questions(self.order.services.zones())
         {
-            self.out.push_back(self.order.services.flush_request(id, zone));
+            self.out.push_back(self.order.services.flush_request(Question::Flush(id), zone));
         }
     }
 
     /// The watcher was too busy to take a request.
     pub(in crate::engine) fn not_taken(&mut self, ask: &WatchRequest) {
         match ask {
-            WatchRequest::Flush(id) | WatchRequest::FlushService(id, _) => {
-                self.round_not_taken(*id);
-                self.cut_question_not_taken(*id);
-                let flushes = &mut self.clients.barriers.flushes;
-                if let Some(question) = flushes.take_question(*id) {
-                    flushes.ask_again(question.waiting);
-                }
+            WatchRequest::Flush(question) | WatchRequest::FlushService(question, _) => {
+                self.question_not_taken(*question, ask);
             }
             WatchRequest::Ignore(_) => self.sightings.ignoring.mark_unsent(),
             WatchRequest::Focus(_) => self.order.services.focus_not_taken(),
@@ -96,6 +91,21 @@ impl Engine {
                 let look = Look::until(self.clock.now_ms + LOOK_MS);
                 self.pending.await_look(LocalId::ROOT, Look { delays_adoption: true, ..look });
             }
+        }
+    }
+
+    fn question_not_taken(&mut self, question: Question, ask: &WatchRequest) {
+        match question {
+            Question::Flush(number) => {
+                let flushes = &mut self.clients.barriers.flushes;
+                if let Some(question) = flushes.take_question(number) {
+                    flushes.ask_again(question.waiting);
+                }
+            }
+            Question::Cut(number) if self.cuts.awaits_answer(number) => self.ask_watch(ask.clone()),
+            Question::Round(number) => self.round_not_taken(number),
+            // Scrubs ask again after a while, and that attempt to take a cut has ended.
+            Question::Rot(_) | Question::FolderCheck(_) | Question::Cut(_) => {}
         }
     }
 
@@ -115,7 +125,7 @@ impl Engine {
             Some(question) if misses_rules => flushes.ask_again(question.waiting),
             Some(question) if question.is_outdated => {
                 let id = flushes.question_for(zone, question.waiting);
-                self.out.push_back(self.order.services.flush_request(id, zone));
+                self.out.push_back(self.order.services.flush_request(Question::Flush(id), zone));
             }
             question => return Ok(question),
         }
@@ -123,8 +133,12 @@ impl Engine {
     }
 
     /// The watcher has reported everything that was written before it was asked.
-    pub(in crate::engine) fn flushed(&mut self, flushed: &Flushed) -> Result<(), Fatal> {
-        let Some(question) = self.close_question(flushed.id)? else { return Ok(()) };
+    pub(in crate::engine) fn flushed(
+        &mut self,
+        number: u64,
+        flushed: &Flushed,
+    ) -> Result<(), Fatal> {
+        let Some(question) = self.close_question(number)? else { return Ok(()) };
         if question.zone.is_service() {
             self.review_holds()?;
         } else {
@@ -135,7 +149,7 @@ impl Engine {
             .in_flight
             .as_ref()
             .map_or(self.outbound.last_serial, |it| it.proposal.serial);
-        self.follow_departed(flushed.id, question.zone, serial)?;
+        self.follow_departed(number, question.zone, serial)?;
         if question.waiting.is_empty() {
             return Ok(());
         }
@@ -178,7 +192,7 @@ impl Engine {
                 waiting,
                 below,
                 items,
-                question: flushed.id,
+                question: number,
                 serial,
                 open,
                 unreadable,

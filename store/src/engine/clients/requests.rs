@@ -1,6 +1,7 @@
 //! Requests of clients, and their writes through the log.
 
 use crate::engine::cluster::leader_state::REFUSED_AFTER_MS;
+use crate::engine::cuts::CutEvent;
 use crate::engine::deletions::rejections::Decider;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::{Activity, Halt};
@@ -64,7 +65,9 @@ impl Engine {
             | Query::ChangeRules(_)
             | Query::Resolve { .. } => self.read(request)?,
             Query::ChangeService(_) => self.service_change_request(request)?,
-            Query::PauseService(message) => self.pause_request(request, &message)?,
+            Query::PauseService(message) => {
+                self.step_cuts(CutEvent::Supervisor(request, &message))?;
+            }
             Query::Mirrors(query) => self.mirror_request(request, query)?,
             Query::Why(path) => self.why(request, &path)?,
             Query::SetHook(status) => (request.reply)(self.set_hook(*status)),
@@ -132,7 +135,9 @@ impl Engine {
         self.clients.barriers.waits.give_up(&answer);
         self.clients.content_reads.give_up(&answer);
         self.give_up_drafts(&answer);
-        self.release_supervisors();
+        for (request, run) in self.cuts.release_supervisors() {
+            (request.reply)(Answer::PauseService(run));
+        }
         self.deletions.rejections.give_up();
         self.clients.changes.give_up(&answer);
     }

@@ -1,85 +1,73 @@
 //! Leads an attempt to take a cut from one [`Phase`] to the next.
 
-use super::PATHS_PER_TURN;
+use super::PATHS_PER_PASS;
+use super::jobs::take_job;
 use super::late_files::has_commits;
+use super::ports::CutEffect;
 use super::sealed::SendFailure;
 use super::sealing::Sealing;
 use super::service::{Attempt, Interruption, Phase, ServiceCuts, Trouble};
+use super::step::{Step, Task};
+use super::view::Condition;
 use crate::contents::staging::LEFT_BYTES;
 use crate::cuts::marks::{CutMark, Suspicion};
 use crate::cuts::open::OpenFiles;
 use crate::cuts::{CutTrouble, PauseAnswer};
 use crate::engine::fatal::Fatal;
-use crate::engine::gates::Activity;
-use crate::engine::ports::{Outgoing, WatchRequest};
-use crate::engine::state::Engine;
+use crate::folder::Whereabouts;
 use crate::name::RelPath;
+use crate::observation::{Question, WatchRequest};
 use crate::securing::{Obstacle, Secured};
 
-/// The numbers of the questions to the watcher begin here, apart from those of other parts.
-const FIRST_QUESTION: u64 = 1 << 60;
 /// How long files are copied whole after one has spoiled a cut.
 const CAREFUL_MS: u64 = 300_000;
 /// Databases are held still for a pause that does not come only so long after their copy.
 const STILL_MS: u64 = 500;
 
-impl Engine {
-    pub(super) fn has_changes_to_cut(&self, service: &ServiceCuts) -> bool {
-        self.cuts.directories.get(&service.directory).is_some_and(|it| {
-            it.is_urgent() || it.marked_ms.is_some() || service.draft.since_ms.is_some()
-        })
-    }
-
+impl Step<'_> {
     pub(super) fn has_turn_ended(&self, service: &ServiceCuts) -> bool {
-        self.index.services().at(&service.directory).is_none_or(|it| it.running().is_none())
+        self.view.index().services().at(&service.directory).is_none_or(|it| it.running().is_none())
     }
 
     /// Takes all steps that need no further event.
-    pub(super) fn advance_cut(&mut self, service: &mut ServiceCuts) -> Result<(), Fatal> {
-        loop {
-            let before = service.phase().map(std::mem::discriminant);
-            let result = self.step_cut(service);
-            self.end_interrupted(service, result)?;
-            if service.phase().map(std::mem::discriminant) == before {
-                return Ok(());
-            }
-        }
+    pub(super) fn advance(&mut self, service: &mut ServiceCuts) -> Result<(), Fatal> {
+        let before = service.phase().map(std::mem::discriminant);
+        let result = self.step_cut(service);
+        self.end_interrupted(service, result)?;
+        self.then(&service.directory, Task::AdvanceFrom(before));
+        Ok(())
     }
 
     fn step_cut(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
         let is_outdated =
             self.has_turn_ended(service) != service.is_at_rest() || !self.may_cut(service);
         let Some(attempt) = &mut service.attempt else { return self.begin_attempt(service) };
-        if !attempt.is_paused && self.clock.now_ms > attempt.prepared_ms + STILL_MS {
+        if !attempt.is_paused && self.now_ms > attempt.prepared_ms + STILL_MS {
             attempt.stillness.clear();
         }
         match &attempt.phase {
             Phase::Sending => return self.follow_sending(service),
             Phase::Announcing(until_ms) => {
-                if self.clock.now_ms >= *until_ms || self.do_locks_outlast(service) {
+                if self.now_ms >= *until_ms || self.do_locks_outlast(service) {
                     service.enter(Phase::Sealing(Sealing::default()));
                 }
             }
             Phase::Sealing(_) => self.seal_cut(service)?,
-            Phase::Landing(_) => self.land_paths(service, PATHS_PER_TURN)?,
+            Phase::Landing(_) => self.then(&service.directory, Task::Land(PATHS_PER_PASS)),
             Phase::Finishing(job) => {
                 if let Some(result) = job.result() {
-                    Self::take_job(service, result)?;
-                    self.announce_cut(service)?;
+                    take_job(service, result)?;
+                    self.announce_cut(service);
                 }
             }
             _ if is_outdated => return Err(Interruption::Circumstances),
             Phase::Marking(_) | Phase::Confirming(_) => {}
-            Phase::Surveying => {
-                if self.survey_marks(service)? {
-                    self.secure_draft(service)?;
-                }
-            }
+            Phase::Surveying => self.then(&service.directory, Task::Survey(PATHS_PER_PASS)),
             Phase::Securing(job) => {
                 if let Some(result) = job.result() {
                     let was_long = result.was_long;
-                    attempt.prepared_ms = self.clock.now_ms;
-                    Self::take_job(service, result)?;
+                    attempt.prepared_ms = self.now_ms;
+                    take_job(service, result)?;
                     if was_long {
                         self.ask_for_marks(service, Phase::Marking);
                     } else {
@@ -108,8 +96,8 @@ impl Engine {
     }
 
     fn await_supervisor(&self, service: &mut ServiceCuts) -> Result<(), Interruption> {
-        let lock = self.index.locks().get(service.token);
-        if lock.is_some_and(|it| service.supervisor.is_overdue(self.clock.now_ms, it.renewed)) {
+        let lock = self.view.index().locks().get(service.token);
+        if lock.is_some_and(|it| service.supervisor.is_overdue(self.now_ms, it.renewed)) {
             Err(Interruption::NoPause)
         } else {
             Ok(())
@@ -118,9 +106,7 @@ impl Engine {
 
     /// Whether the disk can be compared with the log.
     fn may_cut(&self, service: &ServiceCuts) -> bool {
-        self.has_scanned()
-            && self.may(Activity::Flush)
-            && !self.misses_rules()
+        self.view.holds(Condition::MaySend)
             && self.cuts.to_place.is_empty()
             && !service.switch.is_under_way()
     }
@@ -131,9 +117,9 @@ impl Engine {
             return Ok(());
         };
         directory.send_failure = None;
-        let (now_ms, due_ms) = (self.clock.now_ms, service.pace.next_ms(directory.is_urgent()));
+        let (now_ms, due_ms) = (self.now_ms, service.pace.next_ms(directory.is_urgent()));
         if now_ms < due_ms
-            || !self.has_changes_to_cut(service)
+            || !self.cuts.has_changes_to_cut(service)
             || !self.may_cut(service)
             || self.lacks_parent(&service.directory)?
         {
@@ -155,44 +141,34 @@ impl Engine {
     /// Whether the directory above a service's is still on its way to the log. It may be what keeps the files private.
     fn lacks_parent(&self, directory: &RelPath) -> Result<bool, Fatal> {
         let Some((parent, _)) = directory.split() else { return Ok(false) };
-        let file = self.resolve_local(&parent)?.map_or(Ok(None), |id| self.file_of(id))?;
-        Ok((file.is_none() || file != self.index.resolve(&parent)?)
-            && self.disk.folder.look(directory).surely_exists())
+        let file = self
+            .view
+            .rows()
+            .resolve(&parent)?
+            .map_or(Ok(None), |id| self.view.rows().file_of(id))?;
+        Ok((file.is_none() || file != self.view.index().resolve(&parent)?)
+            && self.view.folder().look(directory).surely_exists())
     }
 
     /// Asks the watcher for the marks of all that has happened so far.
     pub(super) fn ask_for_marks(&mut self, service: &mut ServiceCuts, phase: fn(u64) -> Phase) {
-        let question = FIRST_QUESTION + self.cuts.next_number();
-        self.out.push_back(Outgoing::Watch(WatchRequest::FlushService(
-            question,
-            service.directory.clone(),
-        )));
-        service.enter(phase(question));
+        let number = self.cuts.next_number();
+        let ask = WatchRequest::FlushService(Question::Cut(number), service.directory.clone());
+        self.effect(CutEffect::Watch(ask));
+        service.enter(phase(number));
     }
 
-    fn asker_of(&self, question: u64) -> Option<RelPath> {
-        let has_asked = |it: &&ServiceCuts| matches!(it.phase(), Some(Phase::Marking(id) | Phase::Confirming(id)) if *id == question);
-        self.cuts.services.values().find(has_asked).map(|it| it.directory.clone())
-    }
-
-    /// The watcher did not take a question. If it was about a cut, it is asked again.
-    pub(in crate::engine) fn cut_question_not_taken(&mut self, question: u64) {
-        let again = self.asker_of(question).map(|it| WatchRequest::FlushService(question, it));
-        self.out.extend(again.map(Outgoing::Watch));
-    }
-
-    /// Takes the watcher's answer if it is about a cut, and returns whether it was.
-    pub(in crate::engine) fn cut_flushed(&mut self, question: u64) -> Result<bool, Fatal> {
-        let Some(directory) = self.asker_of(question) else { return Ok(false) };
-        self.with_service(&directory, |engine, service| {
+    /// The watcher has answered the question with this number.
+    pub(super) fn take_marks(&mut self, number: u64) -> Result<(), Fatal> {
+        let Some(directory) = self.cuts.asker_of(number).cloned() else { return Ok(()) };
+        self.with_service(&directory, |step, service| {
             let result = if let Some(Phase::Confirming(_)) = service.phase() {
-                engine.confirm_draft(service)
+                step.confirm_draft(service)
             } else {
-                engine.begin_survey(service)
+                step.begin_survey(service)
             };
-            engine.end_interrupted(service, result)
-        })?;
-        Ok(true)
+            step.end_interrupted(service, result)
+        })
     }
 
     fn begin_survey(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
@@ -244,12 +220,11 @@ impl Engine {
             let waited = attempt
                 .commits_wait_since
                 .take()
-                .map(|since| self.disk.folder.root().wall().saturating_sub(since));
+                .map(|since| self.view.folder().root().wall().saturating_sub(since));
             let waited_ms = waited.and_then(|it| u64::try_from(it.as_millis()).ok()).unwrap_or(0);
-            service.pace.held_up(
-                waited_ms.min(self.clock.now_ms - attempt.began_ms) * 1_000,
-                self.clock.now_ms,
-            );
+            service
+                .pace
+                .held_up(waited_ms.min(self.now_ms - attempt.began_ms) * 1_000, self.now_ms);
         }
         if service.is_at_rest() {
             self.ask_for_marks(service, Phase::Confirming);
@@ -274,7 +249,7 @@ impl Engine {
             },
             // A file may have been renamed before the survey reached it.
             (false, true) if directory.is_urgent() => service.enter(Phase::Prepared),
-            (false, _) => self.land_draft(service)?,
+            (false, _) => self.land_draft(service),
         }
         Ok(())
     }
@@ -293,20 +268,13 @@ impl Engine {
 
     /// The directory stood still until the draft was secured.
     pub(super) fn end_pause(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
-        if !self.is_folder_at_its_path() {
+        if self.view.folder().whereabouts() != Whereabouts::Here {
             return Err(Interruption::Circumstances);
         }
         if let Some(attempt) = &mut service.attempt {
             attempt.is_paused = false;
         }
         self.finish_draft(service)
-    }
-
-    /// The sealed cut of a directory will not take effect.
-    pub(in crate::engine) fn cut_not_sent(&mut self, directory: &RelPath, why: SendFailure) {
-        if let Some(directory) = self.cuts.directory_of(directory) {
-            directory.send_failure = Some(why);
-        }
     }
 
     fn follow_sending(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
@@ -333,10 +301,8 @@ impl Engine {
         result: Result<(), Interruption>,
     ) -> Result<(), Fatal> {
         let Err(why) = result else { return Ok(()) };
-        let now_ms = self.clock.now_ms;
-        if self.may_log() {
-            log::info!("event=cut_failed directory=\"{}\" reason={why:?}", service.directory);
-        }
+        let now_ms = self.now_ms;
+        self.effect(CutEffect::LogFailure(service.directory.clone(), format!("{why:?}")));
         // Peers may still read the copies of a cut that was being sent, so those are not used again.
         let is_late = matches!(service.phase(), Some(Phase::Finishing(_) | Phase::Sending));
         service.draft.unsecure(|it: &Secured| is_late || it.is_unfinished());
@@ -348,7 +314,7 @@ impl Engine {
             Interruption::Fatal(error) => return Err(error),
             Interruption::Circumstances => return Ok(()),
             Interruption::File(path, Obstacle::NoRoom(bytes)) => {
-                self.disk.history.make_room(bytes.saturating_add(LEFT_BYTES));
+                self.effect(CutEffect::MakeRoom(bytes.saturating_add(LEFT_BYTES)));
                 // The next attempt then fails before its pause.
                 service.habits.restless.clear();
                 service.draft.unsecure(|_| true);
@@ -369,7 +335,7 @@ impl Engine {
             Interruption::TooSlow => (CutTrouble::TooSlow, largest),
             Interruption::NoPause => (CutTrouble::NoPause, largest),
             Interruption::Log => {
-                self.mark_for_cut(service.directory.clone(), CutMark::TREE);
+                self.mark(service.directory.clone(), CutMark::TREE);
                 (CutTrouble::Unreadable, Vec::new())
             }
         };

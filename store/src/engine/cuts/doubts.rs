@@ -3,32 +3,43 @@
 use std::collections::BTreeSet;
 
 use super::directory::CutDirectory;
-use super::draft::DraftEntry;
-use super::service::ServiceCuts;
+use super::draft::{CutDraft, DraftEntry};
+use super::ports::CutEffect;
+use super::service::{Habits, ServiceCuts};
+use super::step::Step;
+use super::view::Condition;
 use crate::content_id::ContentId;
-use crate::cuts::doubts::{Change, Occasion, Reading};
+use crate::cuts::doubts::{Change, CutDoubts, Occasion, Reading};
 use crate::cuts::marks::Suspicion;
 use crate::cuts::open::IoMode;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::wall_clock::is_long_unchanged;
-use crate::engine::state::Engine;
 use crate::name::RelPath;
 use crate::placed::LocalId;
 
-impl Engine {
+impl Step<'_> {
     /// The rows in the directory of a service that have this inode, with their paths.
     pub(super) fn rows_of_inode(
         &self,
         service: &ServiceCuts,
         ino: u64,
     ) -> Result<Vec<(LocalId, RelPath)>, Fatal> {
-        let mut ids: BTreeSet<_> = self.tables()?.of_inode(ino)?.into_iter().collect();
-        for path in service.habits.names_of(ino) {
-            ids.extend(self.resolve_local(&path)?);
+        self.rows_below(&service.directory, &service.habits, ino)
+    }
+
+    fn rows_below(
+        &self,
+        directory: &RelPath,
+        habits: &Habits,
+        ino: u64,
+    ) -> Result<Vec<(LocalId, RelPath)>, Fatal> {
+        let mut ids: BTreeSet<_> = self.view.rows().tables()?.of_inode(ino)?.into_iter().collect();
+        for path in habits.names_of(ino) {
+            ids.extend(self.view.rows().resolve(&path)?);
         }
         let mut rows = Vec::new();
         for id in ids {
-            let path = self.path_of_row(id)?.filter(|it| it.is_within(&service.directory));
+            let path = self.view.rows().path(id)?.filter(|it| it.is_within(directory));
             rows.extend(path.map(|path| (id, path)));
         }
         Ok(rows)
@@ -36,7 +47,7 @@ impl Engine {
 
     /// Marks the files whose time for another reading has come.
     pub(super) fn mark_due_doubts(&mut self, service: &mut ServiceCuts) -> Result<(), Fatal> {
-        let due = service.doubts.take_due(self.clock.now_ms);
+        let due = service.doubts.take_due(self.now_ms);
         due.into_iter().try_for_each(|ino| self.mark_doubt(service, ino))
     }
 
@@ -75,9 +86,9 @@ impl Engine {
         }
         for (id, path) in rows {
             // Rot that was found before the service opened the file must not be sent.
-            if !self.scrubs.distrusts(id) {
+            if !self.view.holds(Condition::Distrusts(id)) {
                 service.draft.doubted.insert(ino);
-                self.mark_for_cut(path, Suspicion::Written);
+                self.mark(path, Suspicion::Written);
             }
         }
         Ok(())
@@ -94,12 +105,12 @@ impl Engine {
             return Ok(());
         };
         let stat = &secured.stat;
-        let before = self.rows().at_path(path)?.map(|(_, row)| row);
+        let before = self.view.rows().at_path(path)?.map(|(_, row)| row);
         let before =
             before.filter(|row| row.seen.as_ref().is_some_and(|it| it.stat.same_to_ctime(stat)));
         // A restart has lost what the former run knew of the file.
         let is_recent =
-            !service.doubts.has_queue(stat.ino) && !is_long_unchanged(&self.disk.folder, stat);
+            !service.doubts.has_queue(stat.ino) && !is_long_unchanged(self.view.folder(), stat);
         let change = match before.map(|row| row.content()) {
             Some(Some(content)) if Some(content) != logged => Change::LateBytes,
             Some(Some(_)) if !is_recent => Change::Nothing,
@@ -107,19 +118,24 @@ impl Engine {
         };
         let reading =
             Reading { writer: secured.writer, began_ms: attempt.began_ms, size: stat.size, change };
-        service.doubts.read(stat.ino, reading, self.clock.now_ms);
+        service.doubts.read(stat.ino, reading, self.now_ms);
         Ok(())
     }
 
     /// The cuts of a service have ended without a last one. Its files in doubt are compared like any others.
-    pub(super) fn hand_over_doubts(&mut self, service: &mut ServiceCuts) -> Result<(), Fatal> {
-        for ino in std::mem::take(&mut service.doubts).wanted(Occasion::End) {
-            for (id, _) in self.rows_of_inode(service, ino)? {
-                if !self.scrubs.distrusts(id) {
-                    self.take_as_edit(id)?;
+    pub(super) fn hand_over_doubts(
+        &mut self,
+        directory: &RelPath,
+        (doubts, habits, draft): (CutDoubts, Habits, CutDraft),
+    ) -> Result<(), Fatal> {
+        for ino in doubts.wanted(Occasion::End) {
+            for (id, _) in self.rows_below(directory, &habits, ino)? {
+                if !self.view.holds(Condition::Distrusts(id)) {
+                    self.effect(CutEffect::TakeAsEdit(id));
                 }
             }
         }
+        self.effect(CutEffect::Discard(Box::new(draft)));
         Ok(())
     }
 }

@@ -5,21 +5,19 @@
 //! *stalls*: the log stays at its last cut, and the attempts go on.
 
 use super::service::{ServiceCuts, Trouble};
+use super::step::Step;
 use crate::cuts::{CutTrouble, STALE_CUT_MS};
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::transfers::content_of;
-use crate::engine::state::Engine;
 use crate::folder::Kind;
 use crate::name::RelPath;
-use crate::placed::LocalId;
 use crate::record::{Body, Record};
-use crate::requests::Query;
-use crate::services::{HostTrouble, ServiceAction, ServiceChange};
+use crate::services::{HostTrouble, ServiceAction};
 
 /// The pause before a report about a stale cut is repeated.
 const REPORT_AGAIN_MS: u64 = 2_000;
 
-impl Engine {
+impl Step<'_> {
     /// Cuts keep failing. The last attempt would have satisfied the flushes up to this number.
     pub(super) fn fall_back_or_stall(
         &mut self,
@@ -30,7 +28,7 @@ impl Engine {
         let (directory, kind) = (service.directory.clone(), trouble.kind);
         if let Some(database) = self.sole_database(service)? {
             log::warn!("event=cuts_given_up directory=\"{directory}\" reason={kind:?}");
-            service.switch.fall_back(service.pace.fall_back(self.clock.now_ms), database);
+            service.switch.fall_back(service.pace.fall_back(self.now_ms), database);
         } else {
             if service.trouble.as_ref().is_none_or(|it| it.kind != kind) {
                 log::warn!("event=cuts_stalled directory=\"{directory}\" reason={kind:?}");
@@ -57,7 +55,7 @@ impl Engine {
             return Ok(None);
         };
         for (path, _) in changed.iter().filter(|(path, _)| path != database) {
-            if content_of(self.index.record_at(path)?.as_ref()).is_some()
+            if content_of(self.view.index().record_at(path)?.as_ref()).is_some()
                 || self.is_sqlite_file(path)
             {
                 return Ok(None);
@@ -68,7 +66,7 @@ impl Engine {
 
     pub(super) fn is_sqlite_file(&self, path: &RelPath) -> bool {
         let Some((parent, name)) = path.split() else { return false };
-        let file = self.disk.folder.dir(&parent).and_then(|dir| dir.open_read(&name));
+        let file = self.view.folder().dir(&parent).and_then(|dir| dir.open_read(&name));
         file.is_ok_and(|it| it.database_header().is_some())
     }
 
@@ -78,7 +76,7 @@ impl Engine {
         service: &ServiceCuts,
         database: &RelPath,
     ) -> Result<Option<RelPath>, Fatal> {
-        let written = self.sightings.open_for_writing.iter();
+        let written = self.view.open_for_writing().iter();
         let mut paths: Vec<_> =
             written.filter(|it| it.is_within(&service.directory)).cloned().collect();
         for ino in service.supervisor.open.keys() {
@@ -86,8 +84,8 @@ impl Engine {
         }
         for path in paths.into_iter().filter(|it| it != database) {
             // A lock file stays empty.
-            let is_empty = self.disk.folder.look(&path).is_surely(|it| it.size == 0);
-            if !is_empty && content_of(self.index.record_at(&path)?.as_ref()).is_some() {
+            let is_empty = self.view.folder().look(&path).is_surely(|it| it.size == 0);
+            if !is_empty && content_of(self.view.index().record_at(&path)?.as_ref()).is_some() {
                 return Ok(Some(path));
             }
         }
@@ -100,13 +98,16 @@ impl Engine {
         service: &ServiceCuts,
         database: &RelPath,
     ) -> Result<Option<RelPath>, Fatal> {
-        for id in self.pending.ids().chain(self.contents.snapshots.ended()).collect::<Vec<_>>() {
-            let Some((row, path)) = self.row(id)?.zip(self.path_of_row(id)?) else { continue };
+        for id in self.view.unsent_rows() {
+            let Some((row, path)) = self.view.rows().get(id)?.zip(self.view.rows().path(id)?)
+            else {
+                continue;
+            };
             let Some(seen) = row.seen.filter(|it| it.stat.kind == Kind::File) else { continue };
             if !path.is_within(&service.directory) || path == *database {
                 continue;
             }
-            let is_overwritten = match (self.index.record_at(&path)?, seen.body) {
+            let is_overwritten = match (self.view.index().record_at(&path)?, seen.body) {
                 (Some(Record { body: logged @ Body::File { .. }, .. }), Some(body)) => {
                     logged != body
                 }
@@ -115,7 +116,7 @@ impl Engine {
                 }
                 _ => false,
             };
-            if is_overwritten || self.is_database(Some(id))? {
+            if is_overwritten || self.view.may_be_database(id)? {
                 return Ok(Some(path));
             }
         }
@@ -124,7 +125,7 @@ impl Engine {
 
     /// Ends the fallback of a service that does more than single files can carry.
     pub(super) fn review_fallback(&mut self, service: &mut ServiceCuts) -> Result<(), Fatal> {
-        let Some(database) = service.switch.fallback_database(self.clock.now_ms) else {
+        let Some(database) = service.switch.fallback_database(self.now_ms) else {
             return Ok(());
         };
         let overwritten = self.overwritten_beside(service, database)?;
@@ -136,15 +137,15 @@ impl Engine {
     }
 
     /// Decides which directories send no single files, because they are about to get cuts again. It runs before each draft.
-    pub(in crate::engine) fn review_single_files(&mut self) -> Result<(), Fatal> {
+    pub(super) fn review_single_files(&mut self) -> Result<(), Fatal> {
         self.cuts.returning.clear();
         let without =
             self.cuts.services.keys().filter(|it| !self.cuts.directories.contains_key(*it));
         for directory in without.cloned().collect::<Vec<_>>() {
-            self.with_service(&directory, |engine, service| {
-                engine.review_fallback(service)?;
-                if engine.is_returning_to_cuts(service) {
-                    engine.cuts.returning.push(service.directory.clone());
+            self.with_service(&directory, |step, service| {
+                step.review_fallback(service)?;
+                if service.switch.holds_single_files(&step.standing(service)) {
+                    step.cuts.returning.push(service.directory.clone());
                 }
                 Ok(())
             })?;
@@ -152,33 +153,20 @@ impl Engine {
         Ok(())
     }
 
-    /// Whether a queued row is in such a directory.
-    pub(in crate::engine) fn waits_for_cuts(&self, id: LocalId) -> Result<bool, Fatal> {
-        let returning = &self.cuts.returning;
-        Ok(!returning.is_empty()
-            && self
-                .path_of_row(id)?
-                .is_some_and(|path| returning.iter().any(|it| path.is_within(it))))
-    }
-
     /// Keeps the log's word on whether the last cut is too old for a takeover, since the standbys cannot ask a dead host.
-    pub(super) fn report_stale_cut(&mut self, service: &mut ServiceCuts) -> Result<(), Fatal> {
-        let now_ms = self.clock.now_ms;
-        let Some(record) = self.index.services().at(&service.directory) else { return Ok(()) };
-        let Some(turn) = record.cut_turn() else { return Ok(()) };
+    pub(super) fn report_stale_cut(&mut self, service: &mut ServiceCuts) {
+        let now_ms = self.now_ms;
+        let Some(record) = self.view.index().services().at(&service.directory) else { return };
+        let Some(turn) = record.cut_turn() else { return };
         let is_stale = service.pace.keeps_failing()
             && service.draft.since_ms.is_some_and(|since_ms| now_ms >= since_ms + STALE_CUT_MS);
         let trouble = match record.stale_turn() {
-            _ if now_ms < service.report_ms || !record.hosts.contains_key(&turn.node) => {
-                return Ok(());
-            }
+            _ if now_ms < service.report_ms || !record.hosts.contains_key(&turn.node) => return,
             None if is_stale => Some(HostTrouble::LeftBehind),
             Some(_) if service.is_current => None,
-            _ => return Ok(()),
+            _ => return,
         };
         service.report_ms = now_ms + REPORT_AGAIN_MS;
-        let (directory, action) =
-            (service.directory.clone(), ServiceAction::Stand { name: None, trouble });
-        self.ask_as_client(Query::ChangeService(ServiceChange { directory, action })).map(drop)
+        self.change_service(&service.directory, ServiceAction::Stand { name: None, trouble });
     }
 }

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::sealed::{CutContent, SealedCut};
+use super::step::Step;
 use crate::brake::{BrakeRule, DisplacedVersion};
 use crate::breaker::HoldRule;
 use crate::engine::deletions::exemptions::{is_in_snapshot, is_never_held, is_packed_on_disk};
 use crate::engine::fatal::Fatal;
-use crate::engine::state::Engine;
-use crate::files::{Index, Step};
+use crate::files::{self, Index};
 use crate::history_rows::HistoryFilter;
 use crate::kept_cuts::{CutChanges, CutGuard, GoneFile, GuardTerms, ServiceKey};
 use crate::name::RelPath;
@@ -31,11 +31,11 @@ struct ServiceGuards {
 
 /// The counts of the services whose cuts this node has taken.
 #[derive(Debug, Default)]
-pub(in crate::engine) struct CutHolds(BTreeMap<RelPath, ServiceGuards>);
+pub(super) struct CutHolds(BTreeMap<RelPath, ServiceGuards>);
 
 impl CutHolds {
     /// The cut of a service that was weighed last has taken effect at this entry. Only now does it count.
-    pub(in crate::engine) fn committed(&mut self, directory: &RelPath, index: Index) {
+    pub(super) fn committed(&mut self, directory: &RelPath, index: Index) {
         if let Some(guards) = self.0.get_mut(directory)
             && let Some((guard, weighed)) = guards.sending.take()
         {
@@ -58,31 +58,31 @@ impl StepOrigins {
         }
     }
 
-    fn follow(&mut self, step: &Step<CutContent>) {
+    fn follow(&mut self, step: &files::Step<CutContent>) {
         match step {
-            Step::Rename(from, to) => {
+            files::Step::Rename(from, to) => {
                 self.0.extend([(to.clone(), self.of(from)), (from.clone(), None)]);
             }
-            Step::Remove(path) => _ = self.0.insert(path.clone(), None),
+            files::Step::Remove(path) => _ = self.0.insert(path.clone(), None),
             _ => {}
         }
     }
 }
 
-impl Engine {
+impl Step<'_> {
     /// Gives a cut the operation that keeps or pins an earlier one, if it needs that. The index has the tree before it.
-    pub(in crate::engine) fn weigh_cut(&mut self, cut: &mut SealedCut) -> Result<(), Fatal> {
-        let terms = self.guard_terms()?;
+    pub(super) fn weigh_cut(&mut self, cut: &mut SealedCut) -> Result<(), Fatal> {
+        let terms = self.view.guard_terms();
         let changes = self.counted_changes(cut, terms)?;
         let all = &mut self.cuts.holds.0;
-        all.retain(|directory, _| self.index.services().at(directory).is_some());
+        all.retain(|directory, _| self.view.index().services().at(directory).is_some());
         let guards = all.entry(cut.directory.clone()).or_default();
         let (guard, _) = guards.sending.insert((guards.committed.clone(), terms.last));
         let change = guard.weigh(
             ServiceKey::of(&cut.directory),
             &changes,
             terms,
-            self.index.snapshots().cuts(),
+            self.view.index().snapshots().cuts(),
         );
         if let Some(SnapshotChange::PinCut(mass)) = &change {
             log::error!("event=cut_pinned directory=\"{}\" files={}", cut.directory, mass.files);
@@ -92,11 +92,20 @@ impl Engine {
     }
 
     fn counted_changes(&self, cut: &SealedCut, terms: GuardTerms) -> Result<CutChanges, Fatal> {
-        let pinned =
-            self.index.snapshots().pinned_cuts(&cut.directory).iter().map(|it| it.index).max();
+        let pinned = self
+            .view
+            .index()
+            .snapshots()
+            .pinned_cuts(&cut.directory)
+            .iter()
+            .map(|it| it.index)
+            .max();
         let (mut changes, mut origins) = (CutChanges::default(), StepOrigins::default());
         for step in &cut.steps {
-            let (Step::Put { path, .. } | Step::Remove(path) | Step::Rename(_, path)) = step else {
+            let (files::Step::Put { path, .. }
+            | files::Step::Remove(path)
+            | files::Step::Rename(_, path)) = step
+            else {
                 continue;
             };
             let former = self.former_file(origins.of(path))?;
@@ -108,22 +117,22 @@ impl Engine {
             let made = record.made();
             let is_exempt = match step {
                 // The rest of a mass change needs no second pin.
-                _ if Some(made) <= pinned || is_never_held(&self.index, path, false) => true,
-                Step::Remove(_) => {
-                    terms.deletions == HoldRule::Off || is_packed_on_disk(&self.disk.folder, path)
+                _ if Some(made) <= pinned || is_never_held(self.view.index(), path, false) => true,
+                files::Step::Remove(_) => {
+                    terms.deletions == HoldRule::Off || is_packed_on_disk(self.view.folder(), path)
                 }
-                Step::Put { content: CutContent::File(new), .. } => new.is_open,
+                files::Step::Put { content: CutContent::File(new), .. } => new.is_open,
                 _ => false,
             };
             if is_exempt {
                 continue;
             }
-            if matches!(step, Step::Remove(_)) {
+            if matches!(step, files::Step::Remove(_)) {
                 changes.deleted.push(GoneFile { file, path: path.clone(), made });
             }
             if let Body::File { size: size @ 1.., .. } = record.body
                 && terms.overwrites != BrakeRule::Off
-                && !is_in_snapshot(&self.index, DisplacedVersion { made, size })
+                && !is_in_snapshot(self.view.index(), DisplacedVersion { made, size })
                 && !self.is_rewritten_as_routine(path)?
             {
                 changes.displaced.push(DisplacedVersion { made, size });
@@ -135,20 +144,26 @@ impl Engine {
     /// The file or symlink at a path of the log's tree.
     fn former_file(&self, path: Option<RelPath>) -> Result<Option<(FileId, Record)>, Fatal> {
         let Some(path) = path else { return Ok(None) };
-        let Some(file) = self.index.resolve(&path)? else { return Ok(None) };
-        Ok(self.index.record(file)?.filter(|it| it.body != Body::Directory).map(|it| (file, it)))
+        let Some(file) = self.view.index().resolve(&path)? else { return Ok(None) };
+        Ok(self
+            .view
+            .index()
+            .record(file)?
+            .filter(|it| it.body != Body::Directory)
+            .map(|it| (file, it)))
     }
 
     fn is_rewritten_as_routine(&self, path: &RelPath) -> Result<bool, Fatal> {
-        let rows = self.index.newest_history(&HistoryFilter::Path(path), ROUTINE_VERSIONS)?;
-        let since_ms = self.wall_now_ms().saturating_sub(YOUNG_MS);
+        let rows =
+            self.view.index().newest_history(&HistoryFilter::Path(path), ROUTINE_VERSIONS)?;
+        let since_ms = self.view.wall_ms().saturating_sub(YOUNG_MS);
         Ok(rows.get(ROUTINE_VERSIONS - 1).is_some_and(|oldest| oldest.wall_ms >= since_ms))
     }
 }
 
-fn puts_file(step: &Step<CutContent>) -> bool {
+fn puts_file(step: &files::Step<CutContent>) -> bool {
     match step {
-        Step::Put { content: CutContent::Here(new), .. } => new.body != Body::Directory,
-        _ => matches!(step, Step::Put { .. }),
+        files::Step::Put { content: CutContent::Here(new), .. } => new.body != Body::Directory,
+        _ => matches!(step, files::Step::Put { .. }),
     }
 }

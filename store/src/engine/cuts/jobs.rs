@@ -7,9 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use crossbeam_channel::{Receiver, bounded};
 
 use super::draft::{DraftBytes, DraftEntry};
+use super::ports::{CutEffect, Work};
 use super::service::{Interruption, Phase, ServiceCuts};
+use super::step::Step;
+use super::view::Condition;
 use crate::cuts::WriteAccess;
-use crate::engine::state::Engine;
 use crate::folder::{Folder, FolderError};
 use crate::name::RelPath;
 use crate::rules::OpenFiles;
@@ -50,7 +52,7 @@ impl Drop for Job {
     }
 }
 
-impl Engine {
+impl Step<'_> {
     fn start_job(
         &mut self,
         directory: &RelPath,
@@ -58,30 +60,29 @@ impl Engine {
     ) -> Result<Job, Interruption> {
         let failed = |error: FolderError| Interruption::File(directory.clone(), error.into());
         let (folder, staging) = (
-            self.disk.folder.reopen().map_err(failed)?,
-            self.disk.staging.reopen().map_err(failed)?,
+            self.view.folder().reopen().map_err(failed)?,
+            self.view.staging().reopen().map_err(failed)?,
         );
-        let ((done, result), ring, is_cancelled) =
-            (bounded(1), self.cuts.bell.ring.clone(), Arc::<AtomicBool>::default());
+        let ((done, result), is_cancelled) = (bounded(1), Arc::<AtomicBool>::default());
         let copier = Copier::new(staging, self.cuts.next_number(), is_cancelled.clone());
-        let copier = if self.waits_for_space() { copier.into_memory() } else { copier };
-        // Nobody takes the result of a cancelled job, and a bell that is ringing already is enough.
-        self.in_background(move || {
-            done.send(work(folder, copier)).is_ok() && ring.try_send(()).is_ok()
-        });
+        let copier =
+            if self.view.holds(Condition::ShortOfSpace) { copier.into_memory() } else { copier };
+        // Nobody takes the result of a cancelled job.
+        let work = move || drop(done.send(work(folder, copier)));
+        self.effect(CutEffect::StartJob(Work(Box::new(work))));
         Ok(Job { result, is_cancelled })
     }
 
     fn method_for(&self, service: &ServiceCuts, path: &RelPath, entry: &DraftEntry) -> Method {
         let (stat, habits) = (&entry.seen.stat, &service.habits);
         let is_worth_a_risk =
-            !self.disk.history.has_reflinks() && self.clock.now_ms >= habits.careful_until_ms;
+            !self.view.holds(Condition::HasReflinks) && self.now_ms >= habits.careful_until_ms;
         let is_finished = entry.is_new || habits.growing.contains(path) || service.is_at_rest();
         let extended_min =
-            if self.disk.folder.is_simulated() { IN_PLACE_BYTES_MIN } else { EXTENDED_BYTES_MIN };
+            if self.view.folder().is_simulated() { IN_PLACE_BYTES_MIN } else { EXTENDED_BYTES_MIN };
         let has_changed_again = matches!(entry.bytes, DraftBytes::Wanted(Some(_)));
         match service.supervisor.open.get(&stat.ino).map(|it| it.access) {
-            None if self.waits_for_space() && stat.size > 0 => Method::InPlace,
+            None if self.view.holds(Condition::ShortOfSpace) && stat.size > 0 => Method::InPlace,
             _ if stat.size < IN_PLACE_BYTES_MIN => Method::Copy,
             None if is_worth_a_risk && is_finished || service.lacks_room() => Method::InPlace,
             Some(WriteAccess::Appends) if is_worth_a_risk && stat.size >= extended_min => {
@@ -132,7 +133,7 @@ impl Engine {
         };
         let in_memory = service.draft.size_of(|it| matches!(it, SecuredBytes::Memory(_)));
         let (memory_left, has_reflinks) =
-            (MEMORY_BYTES_MAX.saturating_sub(in_memory), self.disk.history.has_reflinks());
+            (MEMORY_BYTES_MAX.saturating_sub(in_memory), self.view.holds(Condition::HasReflinks));
         attempt.phase =
             Phase::Securing(self.start_job(&service.directory, move |folder, copier| {
                 Securer {
@@ -145,41 +146,6 @@ impl Engine {
                 }
                 .run(orders)
             })?);
-        Ok(())
-    }
-
-    /// Takes in the result of a job.
-    pub(super) fn take_job(
-        service: &mut ServiceCuts,
-        mut result: JobResult,
-    ) -> Result<(), Interruption> {
-        let is_paused = service.is_paused();
-        for (path, mut secured) in result.secured.drain(..) {
-            let Some(entry) = service.draft.get_mut(&path) else { continue };
-            let (seen, read) = (entry.seen.stat, secured.stat);
-            if !seen.same_to_ctime(&read) {
-                secured.trust = Trust::Nothing;
-            }
-            // Bytes must not get the permissions of another file.
-            if seen.same_inode(&read) && (seen.mode, seen.ids()) == (read.mode, read.ids()) {
-                entry.bytes = DraftBytes::Secured(secured);
-            } else if is_paused {
-                return Err(Interruption::File(path, Obstacle::Changed));
-            }
-        }
-        for FileOrder { path, earlier, .. } in result.left.drain(..) {
-            if let Some(entry) = service.draft.get_mut(&path) {
-                entry.bytes = DraftBytes::Wanted(earlier);
-            }
-        }
-        if let Some((path, why)) = result.failure.take() {
-            return Err(Interruption::File(path, why));
-        }
-        if let Some(attempt) = &mut service.attempt {
-            attempt.stillness.append(&mut result.stillness);
-            attempt.commits_wait_since = attempt.commits_wait_since.or(result.commits_wait_since);
-            attempt.leftovers.push(result);
-        }
         Ok(())
     }
 
@@ -196,7 +162,7 @@ impl Engine {
             }
             if secured.writer.is_some()
                 && secured.database.is_none()
-                && self.index.rules().policy(path.as_bytes(), false).open == OpenFiles::Skip
+                && self.view.index().rules().policy(path.as_bytes(), false).open == OpenFiles::Skip
             {
                 service.unskipped = Some(path.clone());
             }
@@ -217,7 +183,7 @@ impl Engine {
             }
         }
         for path in outsiders {
-            service.saw_outsider(path, self.clock.now_ms);
+            service.saw_outsider(path, self.now_ms);
         }
         let job = if paths.len() > SYNCED_FILES_MAX { SyncJob::All } else { SyncJob::Files(paths) };
         let (directory, leftovers) = (
@@ -236,4 +202,39 @@ impl Engine {
         service.enter(Phase::Finishing(job));
         Ok(())
     }
+}
+
+/// Takes in the result of a job.
+pub(super) fn take_job(
+    service: &mut ServiceCuts,
+    mut result: JobResult,
+) -> Result<(), Interruption> {
+    let is_paused = service.is_paused();
+    for (path, mut secured) in result.secured.drain(..) {
+        let Some(entry) = service.draft.get_mut(&path) else { continue };
+        let (seen, read) = (entry.seen.stat, secured.stat);
+        if !seen.same_to_ctime(&read) {
+            secured.trust = Trust::Nothing;
+        }
+        // Bytes must not get the permissions of another file.
+        if seen.same_inode(&read) && (seen.mode, seen.ids()) == (read.mode, read.ids()) {
+            entry.bytes = DraftBytes::Secured(secured);
+        } else if is_paused {
+            return Err(Interruption::File(path, Obstacle::Changed));
+        }
+    }
+    for FileOrder { path, earlier, .. } in result.left.drain(..) {
+        if let Some(entry) = service.draft.get_mut(&path) {
+            entry.bytes = DraftBytes::Wanted(earlier);
+        }
+    }
+    if let Some((path, why)) = result.failure.take() {
+        return Err(Interruption::File(path, why));
+    }
+    if let Some(attempt) = &mut service.attempt {
+        attempt.stillness.append(&mut result.stillness);
+        attempt.commits_wait_since = attempt.commits_wait_since.or(result.commits_wait_since);
+        attempt.leftovers.push(result);
+    }
+    Ok(())
 }

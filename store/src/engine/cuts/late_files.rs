@@ -6,8 +6,8 @@
 
 use super::draft::CutDraft;
 use super::service::{Interruption, ServiceCuts};
+use super::step::Step;
 use crate::cuts::marks::{CutMark, CutMarks};
-use crate::engine::state::Engine;
 use crate::folder::{Found, Stat};
 use crate::name::RelPath;
 use crate::securing::Obstacle;
@@ -21,7 +21,7 @@ pub(super) fn has_commits(draft: &CutDraft) -> bool {
         .any(|(_, it)| it.has_new_bytes() && it.secured().is_some_and(|it| it.database.is_some()))
 }
 
-impl Engine {
+impl Step<'_> {
     /// Has the paths surveyed that have changed during the pause.
     pub(super) fn mark_late_files(
         &mut self,
@@ -49,7 +49,7 @@ impl Engine {
         if mark.was_deleted && !self.is_ignored_in_cut(draft, path, false)? {
             return Err(Interruption::File(path.clone(), Obstacle::Changed));
         }
-        match (self.known_for_cut(draft, path)?, self.disk.folder.look(path)) {
+        match (self.known_for_cut(draft, path)?, self.view.folder().look(path)) {
             (_, Found::Absent) => Ok(false),
             (Some(known), Found::Present(now)) if known.same_to_ctime(&now) && !mark.is_tree => {
                 let secured = draft.entries.get(path).and_then(|it| it.as_ref()?.secured());

@@ -1,7 +1,11 @@
 //! Takes [cuts](crate::cuts) of the services that run here, and brings them into the log.
 //!
-//! `switch` turns cuts on and off. While they are on, `diverting` makes a mark of all that would otherwise propose or place
-//! a file of the directory. `attempt` then leads each cut through its phases, in step with the `supervisor`:
+//! [`Cuts`] is a state machine that does not know the engine. It takes a [`CutEvent`], reads through a [`CutView`], and
+//! answers with [`CutEffect`]s. `cut_adapter` connects it.
+//!
+//! `switch` decides whether a turn has cuts, and `turns` turns them on and off. While they are on, the adapter makes a mark
+//! of all that would otherwise propose or place a file of the directory. `attempt` then leads each cut through its phases,
+//! in step with the `supervisor`:
 //!
 //! 1. `survey` compares the marked paths with the log, and notes the differences in the `draft`.
 //! 2. `jobs` has their bytes [secured](crate::securing). Both steps run before the pause, and again in it, and then for
@@ -13,7 +17,6 @@
 
 mod attempt;
 mod directory;
-mod diverting;
 mod doubts;
 mod draft;
 mod failing;
@@ -21,71 +24,61 @@ mod holds;
 mod jobs;
 mod landing;
 mod late_files;
+pub(super) mod noted_turns;
+mod ports;
 mod sealed;
 mod sealing;
 mod sending;
 mod service;
+mod step;
 mod supervisor;
 mod survey;
 mod switch;
+#[cfg(test)]
+mod tests;
+mod turns;
+mod view;
 
 use std::collections::BTreeMap;
 
-use crossbeam_channel::{Receiver, Sender, bounded};
-use pickbox_raft::terminal::shell_word;
-
 use self::directory::CutDirectory;
 use self::holds::CutHolds;
+pub(super) use self::ports::{CutEffect, CutEvent};
+pub(super) use self::sealed::SealedCut;
+pub(super) use self::sending::CutEntry;
 use self::sending::Sending;
 use self::service::{Phase, ServiceCuts};
-use crate::alarm::Alarm;
-use crate::cuts::marks::CutMark;
+pub(super) use self::survey::known_names_in;
+pub(super) use self::view::{Condition, CutView};
+use crate::cuts::marks::{CutMark, Suspicion};
 use crate::cuts::open::IoMode;
-use crate::cuts::{CutStatus, CutTrouble};
-use crate::engine::fatal::Fatal;
-use crate::engine::state::Engine;
+use crate::cuts::{CutStatus, CutTrouble, PauseAnswer};
+use crate::engine::clock::TICK_MS;
 use crate::files::Index;
-use crate::name::RelPath;
-use crate::pattern::Pattern;
-use crate::problem_kind::ProblemKind;
+use crate::name::{Name, RelPath};
 use crate::record::FileId;
-use crate::rules::{Assignment, OpenFiles};
+use crate::requests::Request;
 
-/// The paths that one turn of the engine surveys, seals or lands. Locks are renewed between the turns.
-const PATHS_PER_TURN: usize = 512;
+/// The paths that one pass of the loop surveys, seals or lands. Locks are renewed between the passes.
+const PATHS_PER_PASS: usize = 512;
 
 /// The cuts of all services whose writer is this node.
 #[derive(Debug, Default)]
 pub(super) struct Cuts {
-    /// The turns that are not sent yet. One is taken out while the engine works on it.
+    /// The turns that are not sent yet. One is taken out while a step works on it.
     services: BTreeMap<RelPath, ServiceCuts>,
     /// The directories in which cuts are on.
     directories: BTreeMap<RelPath, CutDirectory>,
     /// Those that send no single files, because cuts are about to be on again.
     returning: Vec<RelPath>,
     /// The files in directories with cuts that are placed as usual, because something else than a cut has changed them, and since when.
-    to_place: BTreeMap<FileId, u64>,
+    pub(super) to_place: BTreeMap<FileId, u64>,
     /// The last number that an attempt, a job, a question or a flush has got.
     count: u64,
     /// The entry of the last cut that has landed.
     landed: Index,
-    bell: Bell,
     pub(super) sending: Sending,
-    pub(super) holds: CutHolds,
-}
-
-/// Wakes the engine when a job is done. A paused service cannot wait for the next tick.
-#[derive(Debug)]
-struct Bell {
-    ring: Sender<()>,
-    heard: Receiver<()>,
-}
-
-impl Default for Bell {
-    fn default() -> Self {
-        let (ring, heard) = bounded(1);
-        Self { ring, heard }
-    }
+    holds: CutHolds,
 }
 
 impl Cuts {
@@ -98,17 +91,12 @@ impl Cuts {
         self.directories.values_mut().find(|it| path.is_within(&it.path))
     }
 
-    /// Has a message when a job is done.
-    pub(super) fn bell(&self) -> &Receiver<()> {
-        &self.bell.heard
-    }
-
     /// Whether a service is paused.
     pub(super) fn is_pausing(&self) -> bool {
         self.services.values().any(|it| it.attempt.as_ref().is_some_and(|it| it.is_paused))
     }
 
-    /// Whether the next turn has work even without an event.
+    /// Whether the next pass has work even without an event.
     pub(super) fn has_work(&self) -> bool {
         self.services.values().any(|it| {
             matches!(it.phase(), Some(Phase::Surveying | Phase::Sealing(_) | Phase::Landing(_)))
@@ -170,100 +158,103 @@ impl Cuts {
         let status = self.services.get(directory)?.status(now_ms);
         (self.directories.contains_key(directory) || status.trouble.is_some()).then_some(status)
     }
-}
 
-impl Engine {
     /// Whether the changes at a path reach the log only in cuts of this node.
-    pub(super) fn is_cut_path(&self, path: &RelPath) -> bool {
-        self.cuts.directories.keys().any(|directory| path.is_within(directory))
+    pub(super) fn covers(&self, path: &RelPath) -> bool {
+        self.directories.keys().any(|directory| path.is_within(directory))
+    }
+
+    /// The directories in which cuts are on.
+    pub(super) fn directories(&self) -> impl Iterator<Item = &RelPath> {
+        self.directories.keys()
+    }
+
+    pub(super) fn are_on(&self) -> bool {
+        !self.directories.is_empty()
+    }
+
+    /// Whether a turn of this node is not sent yet, with or without cuts.
+    pub(super) fn has_turns(&self) -> bool {
+        !self.services.is_empty()
     }
 
     /// Whether the next cut may find changes at a path.
-    pub(super) fn awaits_cut(&self, path: &RelPath) -> bool {
-        self.cuts
-            .directories
-            .keys()
-            .any(|it| path.is_within(it) && self.cuts.unsent_since_ms(it).is_some())
+    pub(super) fn may_find_changes(&self, path: &RelPath) -> bool {
+        self.directories().any(|it| path.is_within(it) && self.unsent_since_ms(it).is_some())
     }
 
-    /// The problem of a rule `open=skip` that cuts override: one that covers a service or names a path in it, or that has
-    /// matched an open file of a cut.
-    pub(super) fn overridden_rule_alarm(&self) -> Option<Alarm> {
-        let (rules, skip) = (self.index.rules(), Assignment::Open(OpenFiles::Skip));
-        let is_skipped = |path: &RelPath| {
-            [true, false].into_iter().any(|is_directory| {
-                rules.policy(path.as_bytes(), is_directory).open == OpenFiles::Skip
-            })
-        };
-        let is_overridden = |directory: &&RelPath| {
-            let named = rules
-                .all()
-                .iter()
-                .filter(|it| it.assignment == skip)
-                .filter_map(|it| it.pattern.path());
-            let carried = self.cuts.services.get(*directory).and_then(|it| it.unskipped.clone());
-            let mut paths = named.chain(carried).chain([(*directory).clone()]);
-            paths.any(|path| path.is_within(directory) && is_skipped(&path))
-        };
-        let directory = self.cuts.directories.keys().find(is_overridden)?;
-        let text = format!(
-            "the rule open=skip does not hold in {directory}, because the cuts of its service include open files. If \
-             other hosts must not show unfinished files, write those elsewhere and rename them, or pass --no-cuts to \
-             `pickbox own`. Otherwise run `pickbox rule set {} open=default`",
-            shell_word(Pattern::of_path(directory)?.as_str())
-        );
-        Some(Alarm::new(ProblemKind::ServiceOpenFile, text))
+    /// The directories that send no single files, because cuts are about to be on again.
+    pub(super) fn returning(&self) -> &[RelPath] {
+        &self.returning
+    }
+
+    /// Whether the rows follow the cut of this entry anyway.
+    pub(super) fn has_landed(&self, index: Index) -> bool {
+        self.landed == index
+    }
+
+    /// The names in a directory at or below which the next cuts have entries.
+    pub(super) fn drafted_names_in(&self, directory: &RelPath) -> impl Iterator<Item = Name> {
+        self.services.values().flat_map(|it| it.draft.names_in(directory))
+    }
+
+    /// A file that a cut of a directory has carried while it was open, in spite of the rule `open=skip`.
+    pub(super) fn unskipped(&self, directory: &RelPath) -> Option<&RelPath> {
+        self.services.get(directory)?.unskipped.as_ref()
     }
 
     /// Has the next cut look at a path, if it is in a directory with cuts.
-    fn mark_for_cut(&mut self, path: RelPath, mark: impl Into<CutMark>) {
-        if let Some(directory) = self.cuts.directory_of(&path) {
-            directory.mark(path, mark.into(), self.clock.now_ms);
+    pub(super) fn mark(&mut self, path: RelPath, mark: impl Into<CutMark>, now_ms: u64) {
+        if let Some(directory) = self.directory_of(&path) {
+            directory.mark(path, mark.into(), now_ms);
         }
     }
 
-    /// Works on the cuts of one service.
-    fn with_service(
-        &mut self,
-        directory: &RelPath,
-        work: impl FnOnce(&mut Self, &mut ServiceCuts) -> Result<(), Fatal>,
-    ) -> Result<(), Fatal> {
-        let Some((directory, mut service)) = self.cuts.services.remove_entry(directory) else {
-            return Ok(());
+    /// The same for a path at which the rows do not match the log.
+    pub(super) fn mark_uneven(&mut self, path: RelPath, now_ms: u64) {
+        if let Some(directory) = self.directory_of(&path) {
+            directory.uneven.insert(path.clone());
+            directory.mark(path, Suspicion::Unknown.into(), now_ms);
+        }
+    }
+
+    /// Whether an attempt waits for the watcher's answer to the question with this number.
+    pub(super) fn awaits_answer(&self, number: u64) -> bool {
+        self.asker_of(number).is_some()
+    }
+
+    fn asker_of(&self, number: u64) -> Option<&RelPath> {
+        let has_asked = |it: &&ServiceCuts| match it.phase() {
+            Some(Phase::Marking(asked) | Phase::Confirming(asked)) => *asked == number,
+            _ => false,
         };
-        let result = work(self, &mut service);
-        self.cuts.services.insert(directory, service);
-        result
+        self.services.values().find(has_asked).map(|it| &it.directory)
     }
 
-    /// Takes the next steps for all services.
-    pub(super) fn cuts_turn(&mut self) -> Result<(), Fatal> {
-        self.end_placing_among_cuts();
-        for directory in self.cuts.services.keys().cloned().collect::<Vec<_>>() {
-            self.with_service(&directory, |engine, service| {
-                engine.switch_cuts(service)?;
-                engine.advance_cut(service)?;
-                engine.report_stale_cut(service)?;
-                service
-                    .supervisor
-                    .answer_if_due(engine.clock.now_ms, service.switch.is_under_way());
-                Ok(())
-            })?;
-        }
-        Ok(())
+    /// Lets all services run, because the node stops. Returns the answers for their supervisors.
+    pub(super) fn release_supervisors(&mut self) -> Vec<(Request, PauseAnswer)> {
+        let release = |service: &mut ServiceCuts| {
+            service.supervisor.let_run();
+            service.supervisor.take_answers()
+        };
+        self.services.values_mut().flat_map(release).collect()
     }
 
-    /// When [`Self::cuts_turn`] has work without an event.
-    pub(super) fn cuts_deadline(&self) -> Option<u64> {
-        let has_work = |it: &ServiceCuts| {
+    fn has_changes_to_cut(&self, service: &ServiceCuts) -> bool {
+        self.directories.get(&service.directory).is_some_and(|it| {
+            it.is_urgent() || it.marked_ms.is_some() || service.draft.since_ms.is_some()
+        })
+    }
+
+    /// When [`CutEvent::Pass`] is due without another event.
+    pub(super) fn deadline(&self, now_ms: u64) -> Option<u64> {
+        let is_busy = |it: &ServiceCuts| {
             it.switch.is_under_way() || it.attempt.is_some() || self.has_changes_to_cut(it)
         };
-        let answers = self.cuts.services.values().filter_map(|it| it.supervisor.answer_ms());
-        let idle = self.cuts.services.values().filter(|it| it.attempt.is_none());
+        let answers = self.services.values().filter_map(|it| it.supervisor.answer_ms());
+        let idle = self.services.values().filter(|it| it.attempt.is_none());
         let readings = idle.filter_map(|it| it.doubts.due_ms());
-        answers
-            .chain(readings)
-            .chain(self.next_tick(self.cuts.services.values().any(has_work)))
-            .min()
+        let tick = self.services.values().any(is_busy).then_some(now_ms + TICK_MS);
+        answers.chain(readings).chain(tick).min()
     }
 }

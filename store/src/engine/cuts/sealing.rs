@@ -2,17 +2,19 @@
 
 use std::ops::Bound;
 
-use super::PATHS_PER_TURN;
+use super::PATHS_PER_PASS;
 use super::draft::{DraftBytes, DraftEntry};
+use super::ports::CutEffect;
 use super::sealed::{CutContent, CutFile, SealedCut};
 use super::service::{Interruption, Phase, ServiceCuts};
+use super::step::{Step, Task};
+use super::view::Condition;
 use crate::content_id::ContentId;
 use crate::cuts::plan::{ContentSource, ContentsNeeded, PathChange, PathChanges, PathState, plan};
 use crate::directory_time::stands_for;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::transfers::{basis_of, content_of};
-use crate::engine::state::Engine;
-use crate::files::{LOCK_TTL_MS, Step};
+use crate::files::{self, LOCK_TTL_MS};
 use crate::folder::Kind;
 use crate::name::Name;
 use crate::name::RelPath;
@@ -20,7 +22,7 @@ use crate::op::{Incoming, Op};
 use crate::placed::Placed;
 use crate::record::{Body, Record};
 use crate::securing::SecuredBytes;
-use crate::services::TurnReport;
+use crate::services::{ServiceAction, TurnReport};
 use crate::snapshots::SnapshotChange;
 
 /// A node applies at least so many paths of a cut in a millisecond, even under load.
@@ -44,7 +46,7 @@ fn least_ttl_ms(service: &ServiceCuts) -> u64 {
         .map_or(TTL_MS_MAX, |paths| (paths / PATHS_PER_MS).min(TTL_MS_MAX))
 }
 
-impl Engine {
+impl Step<'_> {
     /// Whether a draft may have more than news for the rows.
     pub(super) fn differs_from_log(
         &mut self,
@@ -60,22 +62,23 @@ impl Engine {
     /// Whether the locks of all services last while the nodes apply the cut.
     pub(super) fn do_locks_outlast(&self, service: &ServiceCuts) -> bool {
         let mut locks = self
-            .index
+            .view
+            .index()
             .services()
             .all()
             .iter()
-            .filter_map(|it| self.index.locks().get(it.running()?.token));
+            .filter_map(|it| self.view.index().locks().get(it.running()?.token));
         locks.all(|lock| lock.ttl_ms >= least_ttl_ms(service))
     }
 
     /// The draft is secured and synced.
-    pub(super) fn announce_cut(&mut self, service: &mut ServiceCuts) -> Result<(), Fatal> {
+    pub(super) fn announce_cut(&mut self, service: &mut ServiceCuts) {
         // A lock that is still long from an earlier cut is running out, so this does not ask how long it is.
         if least_ttl_ms(service) > *LOCK_TTL_MS.start() {
-            self.report_turn(service, TurnReport::LargeCut(least_ttl_ms(service)))?;
+            let report = TurnReport::LargeCut(least_ttl_ms(service));
+            self.change_service(&service.directory, ServiceAction::Report(service.token, report));
         }
-        service.enter(Phase::Announcing(self.clock.now_ms + ANNOUNCED_MS));
-        Ok(())
+        service.enter(Phase::Announcing(self.now_ms + ANNOUNCED_MS));
     }
 
     /// Seals the next paths, and sends the cut after the last.
@@ -90,24 +93,38 @@ impl Engine {
         }
         let steps = self.steps_of(service, sealing).ok_or(Interruption::Log)?;
         if steps.is_empty() {
-            return Ok(self.land_draft(service)?);
+            self.land_draft(service);
+            return Ok(());
         }
-        let mut cut = SealedCut {
+        let cut = SealedCut {
             directory: service.directory.clone(),
             token: service.token,
             steps,
             companions: Vec::new(),
         };
+        // A cut does not wait for the answers, so the room is asked for before it matters.
+        self.effect(CutEffect::AskForRoom);
+        self.then(&service.directory, Task::Send(cut));
+        Ok(())
+    }
+
+    /// Weighs a sealed cut, and begins to send it.
+    pub(super) fn send_cut(
+        &mut self,
+        service: &mut ServiceCuts,
+        mut cut: SealedCut,
+    ) -> Result<(), Fatal> {
         self.weigh_cut(&mut cut)?;
-        if self.lifecycle.cut.is_some()
+        if self.view.holds(Condition::AfterPowerLoss)
             && service.pace.status().count == 0
             && cut.companions.is_empty()
         {
-            // A power cut may have damaged what the service had not synced.
+            // A power loss may have damaged what the service had not synced.
             cut.companions.push(Op::Snapshot(SnapshotChange::KeepCuts));
         }
         service.enter(Phase::Sending);
-        self.send_cut(cut);
+        self.abandon_cut(&cut.directory);
+        self.effect(CutEffect::Send(cut));
         Ok(())
     }
 
@@ -117,14 +134,14 @@ impl Engine {
         service: &mut ServiceCuts,
         sealing: &mut Sealing,
     ) -> Result<bool, Fatal> {
-        for _ in 0..PATHS_PER_TURN {
+        for _ in 0..PATHS_PER_PASS {
             let rest =
                 (sealing.last.as_ref().map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
             let Some((path, entry)) = service.draft.entries.range(rest).next() else {
                 return Ok(true);
             };
             let path = &*sealing.last.insert(path.clone());
-            let (record, mut after) = (self.index.record_at(path)?, None);
+            let (record, mut after) = (self.view.index().record_at(path)?, None);
             if let Some(entry) = entry {
                 // A rule may have come after the survey.
                 if self.is_ignored_in_cut(
@@ -155,9 +172,9 @@ impl Engine {
         &self,
         service: &mut ServiceCuts,
         sealing: Sealing,
-    ) -> Option<Vec<Step<CutContent>>> {
+    ) -> Option<Vec<files::Step<CutContent>>> {
         let Sealing { changes, mut needed, .. } = sealing;
-        let index = self.index.position().index;
+        let index = self.view.index().position().index;
         match plan(changes, |number| {
             service.directory.join(&Name::made(format!(".pickbox-moving.{index}.{number}")))
         }) {
@@ -181,7 +198,7 @@ impl Engine {
         is_open: bool,
     ) -> Result<Option<ContentSource<CutContent>>, Fatal> {
         let here = |body: Body, inline| -> Result<_, Fatal> {
-            if self.index.record_at(path)?.is_some_and(|it| it.body == body) {
+            if self.view.index().record_at(path)?.is_some_and(|it| it.body == body) {
                 return Ok(Some(ContentSource::Logged(path.clone())));
             }
             Ok(Some(ContentSource::New(CutContent::Here(Incoming {
@@ -205,7 +222,7 @@ impl Engine {
             (Some((SecuredBytes::InPlace, stat)), _) => (None, stat),
             (_, Some(origin))
                 if !entry.has_new_bytes()
-                    && content_of(self.index.record_at(&origin.path)?.as_ref())
+                    && content_of(self.view.index().record_at(&origin.path)?.as_ref())
                         == Some(origin.content) =>
             {
                 return Ok(Some(ContentSource::Logged(origin.path.clone())));
@@ -213,10 +230,11 @@ impl Engine {
             _ => return Ok(None),
         };
         let edited = self
+            .view
             .rows()
             .at_path(path)?
             .map(|(_, row)| Placed { seen: Some(entry.seen.clone()), ..row });
-        let basis = edited.map_or(Ok(None), |row| basis_of(&self.index, &row))?;
+        let basis = edited.map_or(Ok(None), |row| basis_of(self.view.index(), &row))?;
         Ok(Some(ContentSource::New(CutContent::File(CutFile {
             copy,
             stat,

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::draft::CutDraft;
+use crossbeam_channel::Receiver;
+
+use super::draft::{CutDraft, DraftEntry};
 use super::jobs::Job;
 use super::landing::Landing;
 use super::sealing::Sealing;
@@ -17,6 +19,7 @@ use crate::files::Index;
 use crate::folder::Stat;
 use crate::index::IndexError;
 use crate::name::RelPath;
+use crate::requests::Answer;
 use crate::securing::{JobResult, Obstacle, Secured};
 use crate::service_lag::OPEN_NAMED_MAX;
 use crate::sqlite::files::DatabaseStamp;
@@ -173,9 +176,13 @@ pub(super) struct ServiceCuts {
     pub(super) token: Index,
     pub(super) supervisor: Supervisor,
     pub(super) switch: Switch,
+    /// Where the answer to the last report of a mode will be.
+    pub(super) mode_report: Option<Receiver<Answer>>,
     pub(super) pace: CutPace,
     pub(super) attempt: Option<Attempt>,
     pub(super) draft: CutDraft,
+    /// The entries that have landed in this pass, and whose copies are left to be removed.
+    pub(super) landed_copies: Vec<DraftEntry>,
     pub(super) habits: Habits,
     pub(super) doubts: CutDoubts,
     pub(super) trouble: Option<Trouble>,

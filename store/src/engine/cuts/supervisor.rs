@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use super::ports::CutEffect;
 use super::service::{Interruption, Phase, ServiceCuts};
+use super::step::Step;
 use crate::cuts::open::{OpenFiles, PauseReport};
 use crate::cuts::{PAUSE_MAX_MS_ENDED, PauseAnswer, PauseStep, READY_HELD_MS};
 use crate::engine::clock::TICK_MS;
 use crate::engine::fatal::Fatal;
-use crate::engine::state::Engine;
 use crate::files::Index;
-use crate::requests::{Answer, Request};
+use crate::requests::Request;
 
 /// How long the start of a service waits for cuts to be turned on.
 const SWITCH_HELD_MS: u64 = 4_000;
@@ -21,7 +22,9 @@ const SILENCE_MS: u64 = 5_000;
 pub(super) struct Supervisor {
     /// Its message that is not answered yet.
     waiting: Option<Request>,
-    /// When that came, unless the service is paused for it.
+    /// The answers that are not sent yet.
+    answers: Vec<(Request, PauseAnswer)>,
+    /// When its message came, unless the service is paused for it.
     ready_ms: Option<u64>,
     /// Whether it can pause the service, if it has said so in this run.
     pub(super) can_pause: Option<bool>,
@@ -48,9 +51,11 @@ impl Supervisor {
 
     pub(super) fn answer(&mut self, answer: PauseAnswer) {
         self.ready_ms = None;
-        if let Some(request) = self.waiting.take() {
-            (request.reply)(Answer::PauseService(answer));
-        }
+        self.answers.extend(self.waiting.take().map(|request| (request, answer)));
+    }
+
+    pub(super) fn take_answers(&mut self) -> Vec<(Request, PauseAnswer)> {
+        std::mem::take(&mut self.answers)
     }
 
     pub(super) fn let_run(&mut self) {
@@ -95,7 +100,8 @@ impl Supervisor {
     pub(super) fn dismiss(&mut self) {
         self.answer(PauseAnswer::NoTurn);
         self.set_open(OpenFiles::new());
-        *self = Self { closed: std::mem::take(&mut self.closed), ..Self::default() };
+        let Self { closed, answers, .. } = std::mem::take(self);
+        *self = Self { answers, closed, ..Self::default() };
     }
 
     fn receive(&mut self, request: Request, report: &PauseReport, now_ms: u64) {
@@ -114,9 +120,9 @@ impl Supervisor {
     }
 }
 
-impl Engine {
+impl Step<'_> {
     /// Takes a message of a supervisor.
-    pub(in crate::engine) fn pause_request(
+    pub(super) fn take_message(
         &mut self,
         request: Request,
         report: &PauseReport,
@@ -129,20 +135,15 @@ impl Engine {
             .is_none_or(|it| it.token != message.token || self.has_turn_ended(it))
             || self.is_without_cuts(&message.directory)
         {
-            (request.reply)(Answer::PauseService(PauseAnswer::NoTurn));
+            self.effect(CutEffect::Answer(request, PauseAnswer::NoTurn));
             return Ok(());
         }
-        self.with_service(&message.directory, |engine, service| {
-            service.supervisor.receive(request, report, engine.clock.now_ms);
-            engine.review_fallback(service)?;
-            let result = engine.follow_supervisor(service, &message.step);
-            engine.end_interrupted(service, result)
+        self.with_service(&message.directory, |step, service| {
+            service.supervisor.receive(request, report, step.now_ms);
+            step.review_fallback(service)?;
+            let result = step.follow_supervisor(service, &message.step);
+            step.end_interrupted(service, result)
         })
-    }
-
-    /// Answers the waiting supervisors, because the node stops.
-    pub(in crate::engine) fn release_supervisors(&mut self) {
-        self.cuts.services.values_mut().for_each(|it| it.supervisor.let_run());
     }
 
     fn follow_supervisor(
@@ -159,7 +160,7 @@ impl Engine {
             }
             PauseStep::Paused { .. } => service.supervisor.let_run(),
             PauseStep::Resumed { number, pause_us, is_whole } => {
-                service.pace.paused(pause_us, self.clock.now_ms);
+                service.pace.paused(pause_us, self.now_ms);
                 // A pause without processes takes no time.
                 service.was_paused |= is_whole && pause_us > 0;
                 match service.phase() {
@@ -174,7 +175,7 @@ impl Engine {
                 // The pause is unknown, so the longest one is charged.
                 service.pace.held_up(
                     service.supervisor.pause_max_ms.min(READY_HELD_MS) * 1_000,
-                    self.clock.now_ms,
+                    self.now_ms,
                 );
                 return Err(Interruption::NoPause);
             }

@@ -8,24 +8,24 @@ use std::sync::Arc;
 
 use rustix::io::Errno;
 
-use super::PATHS_PER_TURN;
 use super::draft::{CutDraft, DraftBytes, DraftEntry, Origin, is_unwritten};
+use super::ports::CutEffect;
 use super::service::{Interruption, ServiceCuts};
+use super::step::{Step, Task};
+use super::view::CutView;
 use crate::content_id::INLINE_BYTES_MAX;
 use crate::cuts::WriteAccess;
 use crate::cuts::marks::{CutMark, CutMarks, Suspicion};
 use crate::cuts::open::{IoMode, OpenFile};
 use crate::directory_time::stands_for;
 use crate::engine::fatal::Fatal;
-use crate::engine::ports::WatchRequest;
 use crate::engine::row_view::is_unchanged;
-use crate::engine::sightings::attributes::AttributesUnknown;
 use crate::engine::sightings::left_out::LeftOut;
-use crate::engine::state::Engine;
 use crate::folder::{Dir, FolderError, Found, Kind, Stat};
 use crate::ignored::{IGNORE_BYTES_MAX, Rules, is_ignore_file, is_own};
 use crate::name::Name;
 use crate::name::RelPath;
+use crate::observation::WatchRequest;
 use crate::placed::{Placed, Seen};
 use crate::record::{Body, Record};
 use crate::securing::Obstacle;
@@ -51,17 +51,17 @@ fn failed_at(path: &RelPath) -> impl Fn(FolderError) -> Interruption {
     |error| Interruption::File(path.clone(), error.into())
 }
 
-impl Engine {
+impl Step<'_> {
     /// Marks the open files that have changed without an event.
     pub(super) fn mark_open_files(&mut self, service: &mut ServiceCuts) -> Result<(), Fatal> {
         let closed = std::mem::take(&mut service.supervisor.closed);
-        if !self.is_cut_path(&service.directory) {
+        if !self.cuts.covers(&service.directory) {
             return Ok(());
         }
         let (read, has_times) =
-            (std::mem::take(&mut service.habits.mapped), self.disk.folder.times_mapped_writes());
+            (std::mem::take(&mut service.habits.mapped), self.view.folder().times_mapped_writes());
         for path in closed.iter().flat_map(|ino| service.habits.names_of(*ino)) {
-            self.mark_for_cut(path, Suspicion::Closed);
+            self.mark(path, Suspicion::Closed);
         }
         let open = service.supervisor.open.iter().map(|(ino, file)| (*ino, *file));
         let all = open.chain(closed.iter().map(|ino| (*ino, WriteAccess::Writes.into())));
@@ -78,36 +78,44 @@ impl Engine {
             for (id, path) in self.rows_of_inode(service, ino)? {
                 service.doubts.opened(ino, io);
                 service.draft.doubted.extend((suspicion == Suspicion::Written).then_some(ino));
-                let Some(Placed { parent, name, seen: Some(seen), .. }) = self.row(id)? else {
+                let Some(Placed { parent, name, seen: Some(seen), .. }) =
+                    self.view.rows().get(id)?
+                else {
                     continue;
                 };
                 if suspicion == Suspicion::Written
-                    || !self.look(parent, &name).is_surely(|now| is_unchanged(&seen, now))
+                    || !self.view.look(parent, &name).is_surely(|now| is_unchanged(&seen, now))
                 {
-                    self.mark_for_cut(path, suspicion);
+                    self.mark(path, suspicion);
                 }
             }
         }
         Ok(())
     }
 
-    /// Looks at some of the marked paths. Returns whether none is left.
-    pub(super) fn survey_marks(&mut self, service: &mut ServiceCuts) -> Result<bool, Interruption> {
-        let has_times = self.disk.folder.times_mapped_writes();
-        for _ in 0..PATHS_PER_TURN {
-            let Some((path, mut mark)) = service.draft.unsurveyed.pop() else { return Ok(true) };
-            if mark.suspicion == Suspicion::Closed && !has_times {
-                mark.suspicion = Suspicion::Written;
-            }
-            if let Err(why) = self.survey(service, &path, mark) {
-                self.mark_for_cut(path, mark);
-                if service.is_paused() || !matches!(why, Interruption::File(_, Obstacle::Changed)) {
-                    return Err(why);
-                }
-                service.draft.has_gaps = true;
-            }
+    /// Looks at the next of at `most` so many marked paths, or has the draft secured if none is left.
+    pub(super) fn survey_next(
+        &mut self,
+        service: &mut ServiceCuts,
+        most: usize,
+    ) -> Result<(), Interruption> {
+        let Some((path, mut mark)) = service.draft.unsurveyed.pop() else {
+            return self.secure_draft(service);
+        };
+        if mark.suspicion == Suspicion::Closed && !self.view.folder().times_mapped_writes() {
+            mark.suspicion = Suspicion::Written;
         }
-        Ok(false)
+        if let Err(why) = self.survey(service, &path, mark) {
+            self.mark(path, mark);
+            if service.is_paused() || !matches!(why, Interruption::File(_, Obstacle::Changed)) {
+                return Err(why);
+            }
+            service.draft.has_gaps = true;
+        }
+        if most > 1 {
+            self.then(&service.directory, Task::Survey(most - 1));
+        }
+        Ok(())
     }
 
     fn survey(
@@ -119,8 +127,10 @@ impl Engine {
         if path.is_root() {
             return if mark.is_tree { self.mark_entries(service, path) } else { Ok(()) };
         }
-        let (row, record) =
-            (self.rows().at_path(path)?.map(|(_, row)| row), self.index.record_at(path)?);
+        let (row, record) = (
+            self.view.rows().at_path(path)?.map(|(_, row)| row),
+            self.view.index().record_at(path)?,
+        );
         let known = self.known_for_cut(&service.draft, path)?;
         let sight = match self.find_for_cut(&mut service.draft, path, record.as_ref())? {
             Finding::Exempt => {
@@ -138,7 +148,7 @@ impl Engine {
         let is_even = row
             .as_ref()
             .zip(record.as_ref())
-            .map_or(Ok(false), |(row, record)| self.rows().is_as_logged(row, record))?;
+            .map_or(Ok(false), |(row, record)| self.view.rows().is_as_logged(row, record))?;
         let is_directory = known.iter().chain(&now).any(|it| it.kind == Kind::Directory)
             || record.as_ref().is_some_and(|it| it.body == Body::Directory);
         if is_directory
@@ -185,7 +195,7 @@ impl Engine {
         marks: &CutMarks,
     ) -> Result<Option<RelPath>, Fatal> {
         for (path, mark) in marks.all() {
-            let is_same = match (self.known_for_cut(draft, path)?, self.disk.folder.look(path)) {
+            let is_same = match (self.known_for_cut(draft, path)?, self.view.folder().look(path)) {
                 // The entries of a directory have marks of their own.
                 (Some(known), Found::Present(now)) if now.kind == Kind::Directory => {
                     known.same_inode(&now)
@@ -211,7 +221,7 @@ impl Engine {
     ) -> Result<Option<Stat>, Fatal> {
         Ok(match draft.entries.get(path) {
             Some(entry) => entry.as_ref().map(|it| it.seen.stat),
-            None => self.rows().at_path(path)?.and_then(|(_, row)| row.seen).map(|it| it.stat),
+            None => self.view.rows().at_path(path)?.and_then(|(_, row)| row.seen).map(|it| it.stat),
         })
     }
 
@@ -225,9 +235,8 @@ impl Engine {
         let (Some((parent, name)), false) = (path.split(), is_own(path)) else {
             return Ok(Finding::Exempt);
         };
-        self.sightings.left_out.remove(path);
-        self.sightings.open_for_writing.remove(path);
-        let dir = match Found::from(self.disk.folder.dir(&parent)) {
+        self.effect(CutEffect::Surveyed(path.clone()));
+        let dir = match Found::from(self.view.folder().dir(&parent)) {
             Found::Present(dir) => dir,
             Found::Absent => return Ok(Finding::Nothing),
             Found::Unknown(error)
@@ -244,10 +253,10 @@ impl Engine {
         }
         let stat = dir.look(&name).known().map_err(failed_at(path))?;
         if is_ignore_file(&name) && self.follows_rules_in(&dir)? {
-            if self.rows().at_path(path)?.and_then(|(_, row)| row.seen).map(|it| it.stat.ctime)
+            if self.view.rows().at_path(path)?.and_then(|(_, row)| row.seen).map(|it| it.stat.ctime)
                 != stat.map(|it| it.ctime)
             {
-                self.ask_watch(WatchRequest::Examine(path.clone()));
+                self.effect(CutEffect::Watch(WatchRequest::Examine(path.clone())));
             }
             return Ok(Finding::Exempt);
         }
@@ -261,7 +270,7 @@ impl Engine {
             return Ok(nothing);
         }
         let left_out = match stat.kind {
-            Kind::Special if stat.dev != self.disk.folder.identity().dev => LeftOut::Beyond,
+            Kind::Special if stat.dev != self.view.folder().identity().dev => LeftOut::Beyond,
             Kind::Special => LeftOut::Special,
             Kind::File if is_ignore_file(&name) && stat.size > IGNORE_BYTES_MAX => {
                 LeftOut::LongRules
@@ -270,9 +279,9 @@ impl Engine {
             Kind::File | Kind::Symlink
                 if record.is_none()
                     && !is_ignore_file(&name)
-                    && self.has_undecodable_rules(path, &draft.rules)? =>
+                    && self.view.has_undecodable_rules(path, &draft.rules)? =>
             {
-                self.sightings.left_out.insert(path.clone(), LeftOut::UndecodableRules);
+                self.effect(CutEffect::LeaveOut(path.clone(), LeftOut::UndecodableRules));
                 return Err(Interruption::File(path.clone(), Obstacle::Unreadable));
             }
             _ if path.checked().is_err() => {
@@ -282,16 +291,17 @@ impl Engine {
                 return Ok(Finding::Entry(Box::new(Sight { path: path.clone(), dir, name, stat })));
             }
         };
-        self.sightings.left_out.insert(path.clone(), left_out);
+        self.effect(CutEffect::LeaveOut(path.clone(), left_out));
         // A mount only hides what had the name.
         let is_mount = left_out == LeftOut::Beyond
-            || record.is_some() && self.disk.folder.mount_points().contains(path);
+            || record.is_some() && self.view.folder().mount_points().contains(path);
         Ok(if is_mount { Finding::Exempt } else { nothing })
     }
 
     /// Whether the ignore file of a directory is replicated as anywhere else. That of a new directory comes with the cut.
     fn follows_rules_in(&self, dir: &Dir) -> Result<bool, Interruption> {
         Ok(self
+            .view
             .rows()
             .is_known_directory(dir.path(), dir.stat_self().map_err(failed_at(dir.path()))?.ino)?)
     }
@@ -303,13 +313,10 @@ impl Engine {
         path: &RelPath,
         is_dir: bool,
     ) -> Result<bool, Fatal> {
-        Ok(self.ignored_here(path, is_dir)?.is_some()
+        Ok(self.view.is_ignored(path, is_dir)?
             || draft.rules.by(path, is_dir).is_some()
-            || self.rules_to_come()?.certainly_by(path, is_dir).is_some()
-            || draft
-                .former_path(path)
-                .map_or(Ok(None), |it| self.ignored_here(&it, is_dir))?
-                .is_some())
+            || self.view.rules_to_come()?.certainly_by(path, is_dir).is_some()
+            || draft.former_path(path).map_or(Ok(false), |it| self.view.is_ignored(&it, is_dir))?)
     }
 
     /// Marks all that is or was in a directory.
@@ -318,11 +325,11 @@ impl Engine {
         service: &mut ServiceCuts,
         path: &RelPath,
     ) -> Result<(), Interruption> {
-        let mut names = self.known_names_in(path)?;
+        let mut names = known_names_in(self.view, path)?;
         names.append(&mut service.draft.names_in(path));
         if !self.is_ignored_in_cut(&service.draft, path, true)?
             && let Some(dir) =
-                Found::from(self.disk.folder.dir(path)).known().map_err(failed_at(path))?
+                Found::from(self.view.folder().dir(path)).known().map_err(failed_at(path))?
         {
             names.extend(dir.names().known().map_err(failed_at(path))?.unwrap_or_default());
         }
@@ -330,23 +337,6 @@ impl Engine {
             service.draft.unsurveyed.insert(path.join(&name), CutMark::TREE);
         }
         Ok(())
-    }
-
-    /// The names that the rows and the log have in a directory.
-    pub(super) fn known_names_in(&self, path: &RelPath) -> Result<BTreeSet<Name>, Fatal> {
-        let mut names = self.sightings.left_out.names_in(path);
-        if let Some(id) = self.resolve_local(path)? {
-            let mut after = None;
-            while let Some(page) = self.next_children(id, &mut after)? {
-                names.extend(page.into_iter().map(|(name, _)| name));
-            }
-        }
-        if let Some(file) = self.index.resolve(path)? {
-            names.extend(
-                self.index.children(file, None, usize::MAX)?.into_iter().map(|(name, _)| name),
-            );
-        }
-        Ok(names)
     }
 
     /// A write through one name of a file raises no event for the others. `stats` are what the path had, and has.
@@ -363,8 +353,12 @@ impl Engine {
         let mut others = Vec::new();
         let is_unchanged = known.zip(now).is_some_and(|(known, now)| known.same_to_ctime(&now));
         for stat in known.iter().chain(&now).filter(|it| it.nlink > 1 && !is_unchanged) {
-            let of_row =
-                self.tables()?.of_inode(stat.ino)?.map_or(Ok(None), |id| self.path_of_row(id))?;
+            let of_row = self
+                .view
+                .rows()
+                .tables()?
+                .of_inode(stat.ino)?
+                .map_or(Ok(None), |id| self.view.rows().path(id))?;
             for other in service.habits.names_of(stat.ino).chain(of_row) {
                 if other != *path && other.is_within(&service.directory) {
                     others.push(other);
@@ -376,7 +370,7 @@ impl Engine {
             if service.is_paused() {
                 service.draft.unsurveyed.insert(other, Suspicion::Unknown);
             } else {
-                self.mark_for_cut(other, Suspicion::Unknown);
+                self.mark(other, Suspicion::Unknown);
             }
         }
         service.habits.names.extend(now.map(|it| (it.ino, path.clone())));
@@ -394,11 +388,9 @@ impl Engine {
         let Sight { path, stat, .. } = sight;
         let has_inode = |row: &Placed| row.seen.as_ref().is_some_and(|it| it.stat.same_inode(stat));
         let is_new = !row.is_some_and(has_inode);
-        let elsewhere = if is_new {
-            self.tables()?.of_inode(stat.ino)?.map_or(Ok(None), |id| self.row(id))?
-        } else {
-            None
-        };
+        let rows = self.view.rows();
+        let elsewhere = if is_new { rows.tables()?.of_inode(stat.ino)? } else { None };
+        let elsewhere = elsewhere.map_or(Ok(None), |id| rows.get(id))?;
         let own = elsewhere.iter().chain(row).find(|it| has_inode(it));
         let seen = self.seen_for_cut(
             &mut service.draft,
@@ -411,8 +403,9 @@ impl Engine {
             .get_mut(path)
             .and_then(Option::take)
             .filter(|it| it.seen.stat.same_inode(stat));
-        let logged =
-            own.and_then(|it| it.base.as_ref()).map_or(Ok(None), |it| self.index.path_of(it.id))?;
+        let logged = own
+            .and_then(|it| it.base.as_ref())
+            .map_or(Ok(None), |it| self.view.index().path_of(it.id))?;
         if stat.kind != Kind::File {
             service.draft.renamed.remove(path);
             if is_new && let Some(from) = logged {
@@ -423,7 +416,7 @@ impl Engine {
         let suspicion = own.map_or(suspicion, |_| service.doubts.weigh(stat.ino, suspicion));
         let has_left = |from: &RelPath| {
             from.is_within(&service.directory)
-                && !self.disk.folder.look(from).may_be(|it| it.same_inode(stat))
+                && !self.view.folder().look(from).may_be(|it| it.same_inode(stat))
         };
         let from = logged.filter(|from| {
             let may_move = !service.draft.unmovable.contains(path) && !service.only_adds();
@@ -466,7 +459,7 @@ impl Engine {
     /// The file of the log at a path, if one with this `stat` may well have its content.
     fn origin_at(&self, path: RelPath, stat: &Stat) -> Result<Option<Origin>, Fatal> {
         let Some(Record { body: Body::File { size, content }, attributes, .. }) =
-            self.index.record_at(&path)?
+            self.view.index().record_at(&path)?
         else {
             return Ok(None);
         };
@@ -499,22 +492,29 @@ impl Engine {
         {
             draft.rules = draft.rules.with_file(dir.path().clone(), Arc::new(Rules::parse(&text)));
         }
-        let obstacle = match self.read_attributes_in(dir, name, stat, known) {
-            Ok(read) => {
-                let mut seen = self.seen(*stat, body, known).with(Some(read.attached));
-                if known.is_none() {
-                    self.inherit_at(dir.path(), &mut seen)?;
-                }
-                if !seen.lacks_names() && !read.is_denied {
-                    return Ok(seen);
-                }
-                Obstacle::Unreadable
-            }
-            Err(AttributesUnknown::Changed) => Obstacle::Changed,
-            Err(AttributesUnknown::Failed(_)) => Obstacle::Unreadable,
-        };
-        Err(Interruption::File(path.clone(), obstacle))
+        let read = self.view.read_entry((dir, name, stat), body, known)?;
+        read.map_err(|obstacle| Interruption::File(path.clone(), obstacle))
     }
+}
+
+/// The names that the rows and the log have in a directory.
+pub(in crate::engine) fn known_names_in(
+    view: &dyn CutView,
+    path: &RelPath,
+) -> Result<BTreeSet<Name>, Fatal> {
+    let mut names = view.left_out().names_in(path);
+    if let Some(id) = view.rows().resolve(path)? {
+        let mut after = None;
+        while let Some(page) = view.rows().next_children(id, &mut after)? {
+            names.extend(page.into_iter().map(|(name, _)| name));
+        }
+    }
+    if let Some(file) = view.index().resolve(path)? {
+        names.extend(
+            view.index().children(file, None, usize::MAX)?.into_iter().map(|(name, _)| name),
+        );
+    }
+    Ok(names)
 }
 
 /// Whether an entry is as its row has `seen` it, and a directory has the time of its record.

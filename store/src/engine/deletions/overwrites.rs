@@ -81,21 +81,25 @@ impl Engine {
             && self.index.members().members.len() > 1
     }
 
-    /// The terms for weighing a cut. A cut does not wait for answers, so the room is asked for before it matters.
-    pub(in crate::engine) fn guard_terms(&mut self) -> Result<GuardTerms, Fatal> {
-        let overwrites = if self.has_brake() {
+    /// Asks the other nodes for their room now and then, for those who cannot wait for the answers.
+    pub(in crate::engine) fn ask_for_room_ahead(&mut self) -> Result<(), Fatal> {
+        if self.has_brake() {
             self.ask_for_room(ASK_SELDOM_MS)?;
-            self.deletions.overwrites.rule
-        } else {
-            BrakeRule::Off
-        };
-        Ok(GuardTerms {
+        }
+        Ok(())
+    }
+
+    /// The terms for weighing a cut.
+    pub(in crate::engine) fn guard_terms(&self) -> GuardTerms {
+        let overwrites =
+            if self.has_brake() { self.deletions.overwrites.rule } else { BrakeRule::Off };
+        GuardTerms {
             deletions: self.deletions.held.rule,
             overwrites,
             room: self.deletions.overwrites.count.room,
             size: self.folder_size(),
             last: self.index.position().index,
-        })
+        }
     }
 
     /// Weighs the change of a queued row. Holds it if it is one overwrite too many.

@@ -259,7 +259,9 @@ impl Engine {
         self.rules_touched(change, touched)?;
         let inline = change.inline_contents();
         for touch in touched {
-            if change.ops.get(touch.op).is_some_and(|op| self.has_landed(op)) {
+            if matches!(change.ops.get(touch.op), Some(Op::Cut(_)))
+                && self.cuts.has_landed(self.index.position().index)
+            {
                 continue;
             }
             self.keep_unplaced(touch);

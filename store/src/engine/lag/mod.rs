@@ -109,7 +109,7 @@ impl Engine {
             .lags
             .own
             .iter()
-            .map(|it| OwnService { has_cuts: self.is_cut_path(&it.directory), ..it.clone() });
+            .map(|it| OwnService { has_cuts: self.cuts.covers(&it.directory), ..it.clone() });
         let own = own.collect();
         self.out.push_back(Outgoing::Watch(WatchRequest::Services(own)));
     }

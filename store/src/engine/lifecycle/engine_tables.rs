@@ -22,7 +22,7 @@ pub(in crate::engine) fn set_meta_of(index: &Index, key: &str, value: &[u8]) -> 
 }
 
 /// Removes a value.
-pub(super) fn drop_meta_of(index: &Index, key: &str) -> Result<(), Fatal> {
+pub(in crate::engine) fn drop_meta_of(index: &Index, key: &str) -> Result<(), Fatal> {
     let drop = || -> Result<(), IndexError> {
         index.tables()?.open_table(META)?.remove(key)?;
         Ok(())

@@ -3,6 +3,7 @@
 //! [`RacyFiles`]: crate::engine::lifecycle::racy_files::RacyFiles
 
 use crate::content_id::INLINE_BYTES_MAX;
+use crate::engine::cuts::noted_turns;
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::attribute_review::AttributeReview;
 use crate::engine::state::Engine;
@@ -26,7 +27,11 @@ impl Engine {
     /// before.
     pub(in crate::engine) fn begin_racy(&mut self) -> Result<(), Fatal> {
         self.load_explained()?;
-        let secs = if self.has_cut_turns()? { WRITER_MARGIN_SECS } else { MARGIN_SECS };
+        let secs = if noted_turns::all(&self.index)?.is_empty() {
+            MARGIN_SECS
+        } else {
+            WRITER_MARGIN_SECS
+        };
         let margin = |last: Time| Time { secs: last.secs.saturating_sub(secs), ..last };
         let former = self.rows.former_written().map(margin);
         let open = self.meta(RACY_ROW)?.and_then(|bytes| postcard::from_bytes(&bytes).ok());

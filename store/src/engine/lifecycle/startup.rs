@@ -16,7 +16,8 @@ use pickbox_raft::core::log::{Payload, Proposal};
 use crate::engine::clients::Clients;
 use crate::engine::clock::Clock;
 use crate::engine::cluster::{ClusterState, Metrics, founding_mark};
-use crate::engine::cuts::Cuts;
+use crate::engine::cut_adapter::Bell;
+use crate::engine::cuts::{CutEvent, Cuts, noted_turns};
 use crate::engine::databases::Databases;
 use crate::engine::deletions::Deletions;
 use crate::engine::disk::folder_identity::{self, Checked, FolderOptions, FolderOwner, Standing};
@@ -99,7 +100,7 @@ impl Engine {
     /// Drops what the index says about the disk of the last run. The history may have gone back with the folder.
     fn forget_former_disk(&mut self) -> Result<(), Fatal> {
         self.forget_power_cuts()?;
-        self.forget_cut_turns()?;
+        noted_turns::forget(&self.index)?;
         self.repeat_forgetting()?;
         self.begin_backfill(LogIndex::ZERO)?;
         // Once the stamp has advanced, only the index says that the folder is to be adopted.
@@ -140,6 +141,7 @@ impl Engine {
             writers: crate::engine::writers::Writers::default(),
             lags: crate::engine::lag::Lags::default(),
             cuts: Cuts::default(),
+            cut_bell: Bell::default(),
             scrubs: Scrubs::default(),
             forgetting: Forgetting::default(),
             order: Order::default(),
@@ -281,7 +283,7 @@ impl Engine {
             former.rows.iter().flatten().for_each(|row| self.pending.land(row.id));
             self.note_flight(None);
         }
-        self.follow_cuts()?;
+        self.step_cuts(CutEvent::ServicesChanged)?;
         self.check_versions_after_cut();
         self.begin_scan_after_cut()?;
         self.keep_former_rules(LocalId::ROOT)?;

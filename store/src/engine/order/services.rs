@@ -9,6 +9,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::ports::{Outgoing, WatchRequest};
 use crate::engine::state::Engine;
 use crate::name::RelPath;
+use crate::observation::Question;
 use crate::observation::WatchFocus;
 use crate::placed::{LocalId, Placed};
 use crate::record::FileId;
@@ -68,7 +69,7 @@ impl ServiceWork {
     }
 
     /// The question to the watcher that is answered when all earlier changes of a zone are reported.
-    pub(in crate::engine) fn flush_request(&self, id: u64, zone: Zone) -> Outgoing {
+    pub(in crate::engine) fn flush_request(&self, id: Question, zone: Zone) -> Outgoing {
         let directory = self.zones.directory(zone);
         Outgoing::Watch(if directory.is_root() {
             WatchRequest::Flush(id)

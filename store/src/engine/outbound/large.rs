@@ -6,6 +6,7 @@ use crate::agreed::Touched;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::{ContentCommand, ContentEvent, FetchFailure, FetchForm, Ticket};
 use crate::engine::clients::pending_transactions::Part;
+use crate::engine::cuts::CutEvent;
 use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::{content_of_whole, whole_name};
@@ -23,7 +24,7 @@ const HOLDERS_MAX: usize = 64;
 impl Engine {
     /// Handles an event of the content worker.
     pub(in crate::engine) fn content_event(&mut self, event: ContentEvent) -> Result<(), Fatal> {
-        self.cut_offer_event(&event);
+        self.step_cuts(CutEvent::Content(&event))?;
         match event {
             ContentEvent::Held { ticket, content, size, stat, holders } => {
                 let holders = holders.into_iter().collect();
@@ -219,8 +220,8 @@ impl Engine {
 
     /// Whether this node is the writer of a file, and places no version of it.
     fn is_sent_in_cuts(&self, id: FileId) -> Result<bool, Fatal> {
-        let has_cuts = self.index.services().all().iter().any(|it| self.is_cut_path(&it.directory));
-        Ok(has_cuts && self.index.path_of(id)?.is_some_and(|path| self.is_cut_path(&path)))
+        let has_cuts = self.index.services().all().iter().any(|it| self.cuts.covers(&it.directory));
+        Ok(has_cuts && self.index.path_of(id)?.is_some_and(|path| self.cuts.covers(&path)))
     }
 
     pub(in crate::engine) fn is_placed(

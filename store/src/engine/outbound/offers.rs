@@ -87,8 +87,10 @@ impl Engine {
         let peers = self.peers();
         let tickets = self.pending.tickets();
         let offered: Vec<_> = tickets.filter(|ticket| !self.is_hashed_locally(*ticket)).collect();
-        for ticket in
-            offered.into_iter().chain(self.transaction_tickets()).chain(self.regroup_cuts())
+        for ticket in offered
+            .into_iter()
+            .chain(self.transaction_tickets())
+            .chain(self.cuts.sending.regroup(&self.quorum()))
         {
             let (peers, quorum) = (peers.clone(), quorum.clone());
             let regroup = ContentCommand::Regroup { ticket, peers, quorum };

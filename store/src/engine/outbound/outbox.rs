@@ -20,6 +20,7 @@ use crate::agreed::payload;
 use crate::engine::clients::explain::PendingItem;
 use crate::engine::clients::pending_restores::RIGHTS_BYTES;
 use crate::engine::clock::TICK_MS;
+use crate::engine::cuts::CutEvent;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::order::chains::Tie;
@@ -60,7 +61,7 @@ impl Engine {
     }
 
     fn propose_cut(&mut self) -> Result<(), Fatal> {
-        let Some(entry) = self.draft_cut() else { return Ok(()) };
+        let Some(entry) = self.draft_cut()? else { return Ok(()) };
         let mut draft = Draft::default();
         *draft.holders_mut() = entry.holders;
         for op in entry.ops {
@@ -155,7 +156,7 @@ impl Engine {
     /// Drafts a batch of each queue, until the draft is full.
     fn draft_queues(&mut self, queues: Vec<ZoneRows>, draft: &mut Draft) -> Result<(), Fatal> {
         self.begin_commit_order();
-        self.review_single_files()?;
+        self.step_cuts(CutEvent::BeforeFiles)?;
         let edited_rules = self.edited_rules();
         draft.rules = self.rules_to_come()?;
         let mut queues = queues.into_iter();

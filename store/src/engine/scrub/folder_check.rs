@@ -13,14 +13,12 @@ use crate::engine::state::Engine;
 use crate::folder::{FolderError, Kind};
 use crate::lease::Lease;
 use crate::name::RelPath;
-use crate::observation::Flushed;
+use crate::observation::{Flushed, Question};
 
 /// Steps of the walk in one turn, so that edits do not wait for it.
 const STEPS_PER_TURN: usize = 4;
 /// Suspects from which on the walk pauses until they are decided.
 const SUSPECTS_MAX: usize = 1_024;
-/// The first id of a request to the watcher; those of `flush` count from zero.
-const FIRST_BARRIER: u64 = 1 << 63;
 /// The watcher is asked again after this time: it may have been too busy to take the request.
 const ASK_AGAIN_MS: u64 = 10_000;
 /// How long the check waits for repairs, and the pause between two looks at them.
@@ -34,7 +32,7 @@ pub(super) struct FolderCheck {
     walk: Option<FolderWalk>,
     suspects: Vec<(RelPath, Box<Mismatch>)>,
     phase: CheckPhase,
-    /// The id of the request whose answer ends this phase.
+    /// The number of the question whose answer ends this phase.
     barrier: u64,
     /// When the next step of this phase is due.
     due_ms: u64,
@@ -56,7 +54,7 @@ enum CheckPhase {
 impl FolderCheck {
     pub(super) fn new(now_ms: u64) -> Self {
         // An answer to a former check must not count for this one.
-        let barrier = FIRST_BARRIER | now_ms << 20;
+        let barrier = now_ms << 20;
         let (walk, suspects) = (Some(FolderWalk::new()), Vec::new());
         Self { walk, suspects, phase: CheckPhase::Walking, barrier, due_ms: now_ms }
     }
@@ -97,7 +95,9 @@ impl Engine {
         }
         let is_over = check.walk.is_none() && check.suspects.is_empty();
         if !is_over && matches!(check.phase, CheckPhase::Confirming | CheckPhase::Examining) {
-            self.out.push_back(Outgoing::Watch(WatchRequest::Flush(check.barrier)));
+            self.out.push_back(Outgoing::Watch(WatchRequest::Flush(Question::FolderCheck(
+                check.barrier,
+            ))));
             check.due_ms = now_ms + ASK_AGAIN_MS;
         }
         if is_over {
@@ -162,14 +162,15 @@ impl Engine {
         self.scrubs.skipped += 1;
     }
 
-    /// Takes the watcher's answer if it is for the comparison, and returns whether it was.
+    /// Takes the watcher's answer to a question of the comparison.
     pub(in crate::engine) fn folder_check_flushed(
         &mut self,
+        number: u64,
         flushed: &Flushed,
-    ) -> Result<bool, Fatal> {
-        let Some(mut check) = self.scrubs.folder_check.take_if(|check| check.barrier == flushed.id)
+    ) -> Result<(), Fatal> {
+        let Some(mut check) = self.scrubs.folder_check.take_if(|check| check.barrier == number)
         else {
-            return Ok(flushed.id >= FIRST_BARRIER);
+            return Ok(());
         };
         match check.phase {
             CheckPhase::Confirming => {
@@ -197,13 +198,13 @@ impl Engine {
             CheckPhase::Walking | CheckPhase::Repairing { .. } => {}
         }
         self.scrubs.folder_check = Some(check);
-        Ok(true)
+        Ok(())
     }
 
     /// Whether a file differs because a program has it open for writing, or changed it through another hard link. The
     /// watcher finds both by itself later.
     fn may_change_silently(&self, path: &RelPath, mismatch: &Mismatch, flushed: &Flushed) -> bool {
-        if self.awaits_cut(path) {
+        if self.cuts.may_find_changes(path) {
             return true;
         }
         let (Some(stat), Some((directory, name))) = (mismatch.stat, path.split()) else {

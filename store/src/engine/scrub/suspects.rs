@@ -6,8 +6,6 @@ use super::evidence::WriteRisk;
 use crate::content_id::ContentId;
 use crate::placed::LocalId;
 
-/// The first id of a request to the watcher. Those of `flush` count from zero, and those of `fsck` are higher.
-const FIRST_BARRIER: u64 = 1 << 62;
 /// The watcher is asked again after this time: it may have been too busy to take the request.
 const ASK_AGAIN_MS: u64 = 10_000;
 
@@ -64,18 +62,17 @@ impl RotSuspects {
         (!self.rows.is_empty()).then_some(self.due_ms)
     }
 
-    /// The id of a request to the watcher, if one is due.
+    /// The number of a question to the watcher, if one is due.
     pub(super) fn next_barrier(&mut self, now_ms: u64) -> Option<u64> {
         self.deadline().filter(|due_ms| *due_ms <= now_ms)?;
         (self.asked, self.due_ms) = (self.asked + 1, now_ms + ASK_AGAIN_MS);
-        Some(FIRST_BARRIER + self.asked)
+        Some(self.asked)
     }
 
-    /// The suspects for which an answer of the watcher counts; `None` if it is for another request.
-    pub(super) fn answered(&self, barrier: u64) -> Option<Vec<(LocalId, RotSuspect)>> {
-        let number = barrier.checked_sub(FIRST_BARRIER).filter(|number| *number <= self.asked)?;
+    /// The suspects for which the answer to a question counts.
+    pub(super) fn answered(&self, number: u64) -> Vec<(LocalId, RotSuspect)> {
         let rows = self.rows.iter().filter(|(_, (_, first))| *first <= number);
-        Some(rows.map(|(id, (suspect, _))| (*id, *suspect)).collect())
+        rows.map(|(id, (suspect, _))| (*id, *suspect)).collect()
     }
 }
 
@@ -94,7 +91,6 @@ mod tests {
         assert_eq!(suspects.next_barrier(1), None);
         suspects.insert(LocalId::new(21), suspect);
         let second = suspects.next_barrier(2).unwrap();
-        let count = |barrier| suspects.answered(barrier).map(|rows| rows.len());
-        assert_eq!([first, second, 1, 1 << 63].map(count), [Some(1), Some(2), None, None]);
+        assert_eq!([first, second].map(|number| suspects.answered(number).len()), [1, 2]);
     }
 }

@@ -20,6 +20,7 @@ use crate::folder::Stat;
 use crate::lease::Lease;
 use crate::locate::LocalFile;
 use crate::observation::Hint;
+use crate::observation::Question;
 use crate::placed::{LocalId, Placed};
 use crate::time::Time;
 
@@ -188,18 +189,17 @@ impl Engine {
     /// Asks the watcher to report the events from before the suspects were read.
     pub(super) fn ask_about_suspects(&mut self) {
         if let Some(barrier) = self.scrubs.suspects.next_barrier(self.clock.now_ms) {
-            self.out.push_back(Outgoing::Watch(WatchRequest::Flush(barrier)));
+            self.out.push_back(Outgoing::Watch(WatchRequest::Flush(Question::Rot(barrier))));
         }
     }
 
-    /// Takes the watcher's answer if it is about the suspects, and returns whether it was.
-    pub(in crate::engine) fn suspects_flushed(&mut self, barrier: u64) -> Result<bool, Fatal> {
-        let Some(suspects) = self.scrubs.suspects.answered(barrier) else { return Ok(false) };
+    /// Takes the watcher's answer to a question about the suspects.
+    pub(in crate::engine) fn suspects_flushed(&mut self, number: u64) -> Result<(), Fatal> {
         if !self.has_scanned() || !self.lifecycle.suspects.is_empty() {
             // The start may still find an edit, or the damage of a power cut.
-            return Ok(true);
+            return Ok(());
         }
-        for (id, suspect) in suspects {
+        for (id, suspect) in self.scrubs.suspects.answered(number) {
             let row = self.row(id)?.filter(|row| row.content() == Some(suspect.expected));
             let verdict = row.as_ref().map(|row| self.judge_suspect((id, row), suspect));
             self.scrubs.suspects.remove(id);
@@ -213,7 +213,7 @@ impl Engine {
                 None => {}
             }
         }
-        Ok(true)
+        Ok(())
     }
 
     fn judge_suspect(

@@ -19,7 +19,7 @@ impl Engine {
     ) -> Result<(), Fatal> {
         // No answer comes from a directory with cuts.
         let path = self.path_of_row(parent)?.map(|it| it.join(name));
-        let is_cut = path.as_ref().is_some_and(|it| self.is_cut_path(it));
+        let is_cut = path.as_ref().is_some_and(|it| self.cuts.covers(it));
         if parent != LocalId::QUARANTINE && !is_cut {
             self.sightings.lookups.insert(parent, name, self.clock.now_ms);
         }

@@ -12,7 +12,7 @@ use crate::engine::Event;
 use crate::engine::clients::flush_waits::{FLUSHES_MAX, NO_LEADER_MS};
 use crate::engine::clients::placement_waits::{ASK_AGAIN_MS, SILENT_MS, WAITS_MAX};
 use crate::engine::ports::{Answer, Query, Scope, WatchRequest};
-use crate::observation::{Flushed, Hint, Observation, Place, Seen, Sighting};
+use crate::observation::{Flushed, Hint, Observation, Place, Question, Seen, Sighting};
 
 type Answers = Receiver<Answer>;
 
@@ -70,7 +70,7 @@ fn a_later_flush_has_a_question_of_its_own() {
     let first = flush(&mut fleet, 0);
     let second = flush(&mut fleet, 0);
     let third = flush(&mut fleet, 0);
-    let end = |id| Sighting::Flushed(Flushed { id, ..Flushed::default() });
+    let end = |id| Sighting::Flushed(Flushed::without_open_files(Question::Flush(id)));
     fleet.sight(0, end(1));
     assert!(matches!(first.try_recv(), Ok(Answer::Flushed(_))));
     assert!(is_waiting(&second) && is_waiting(&third));
@@ -93,7 +93,7 @@ fn a_flush_waits_for_what_the_looks_lead_to() {
     let answers = flush(&mut fleet, 0);
     let look = fleet.see(0, &rel("d/e/f")).unwrap();
     fleet.tell(0, look);
-    fleet.sight(0, Sighting::Flushed(Flushed { id: 1, ..Flushed::default() }));
+    fleet.sight(0, Sighting::Flushed(Flushed::without_open_files(Question::Flush(1))));
     assert!(is_waiting(&answers), "the way to it is not known");
     fleet.settle();
     let found = fleet.hosts[0].engine().index.resolve(&rel("d/e/f")).unwrap();
@@ -115,7 +115,7 @@ fn a_flush_waits_for_the_proposal_drafted_after_it() {
     change(&mut fleet, "first, on its way");
     change(&mut fleet, "second, before the flush");
     let answers = flush(&mut fleet, 0);
-    fleet.sight(0, Sighting::Flushed(Flushed { id: 1, ..Flushed::default() }));
+    fleet.sight(0, Sighting::Flushed(Flushed::without_open_files(Question::Flush(1))));
     fleet.commit(0);
     while fleet.deliver(0) {}
     assert!(is_waiting(&answers), "only the first is in the log");
@@ -139,7 +139,7 @@ fn a_flush_follows_a_file_to_another_row() {
     fleet.hosts[0].write("draft", "saved before the flush");
     look(&mut fleet, "draft");
     let answers = flush(&mut fleet, 0);
-    let end = |id| Sighting::Flushed(Flushed { id, ..Flushed::default() });
+    let end = |id| Sighting::Flushed(Flushed::without_open_files(Question::Flush(id)));
     fleet.sight(0, end(1));
     std::fs::rename(fleet.hosts[0].path("draft"), fleet.hosts[0].path("target")).unwrap();
     look(&mut fleet, "draft");
@@ -168,7 +168,7 @@ fn a_flush_ends_the_wait_of_what_may_turn_up() {
     fleet.tell(0, look);
     assert!(!fleet.hosts[0].engine().pending.missing_until(u64::MAX).is_empty());
     let answers = flush(&mut fleet, 0);
-    fleet.sight(0, Sighting::Flushed(Flushed { id: 1, ..Flushed::default() }));
+    fleet.sight(0, Sighting::Flushed(Flushed::without_open_files(Question::Flush(1))));
     for _ in 0..8 {
         // No time passes.
         fleet.commit(0);
@@ -191,7 +191,7 @@ fn a_flush_names_what_it_does_not_cover() {
     fleet.sight(0, saw("mnt", Seen::Unreadable(rustix::io::Errno::XDEV)));
     let answers = flush(&mut fleet, 0);
     let open = vec![rel("open")];
-    fleet.sight(0, Sighting::Flushed(Flushed { id: 1, open_count: 3, open }));
+    fleet.sight(0, Sighting::Flushed(Flushed { id: Question::Flush(1), open_count: 3, open }));
     let Ok(Answer::Partial(partial)) = answers.try_recv() else { panic!("an answer") };
     assert_eq!((partial.open.count, partial.open.paths), (3, vec![rel("open")]));
     assert_eq!((partial.unreadable.count, partial.unreadable.paths), (1, vec![rel("secret")]));
@@ -209,7 +209,10 @@ fn a_flush_waits_for_a_file_that_becomes_readable_before_its_answer() {
     let seen = Seen::Unreadable(rustix::io::Errno::ACCESS);
     fleet.sight(0, Sighting::Saw(Observation { place, path, dir_ino: 0, seen, hint }));
     let answers = flush(&mut fleet, 0);
-    fleet.sight(0, Sighting::Flushed(Flushed { id: 1, open_count: 0, open: Vec::new() }));
+    fleet.sight(
+        0,
+        Sighting::Flushed(Flushed { id: Question::Flush(1), open_count: 0, open: Vec::new() }),
+    );
     fleet.look(0);
     fleet.commit(0);
     while fleet.deliver(0) {}
@@ -418,8 +421,8 @@ fn a_flush_that_was_not_taken_is_asked_again() {
     let mut fleet = Fleet::new(1);
     fleet.settle();
     let answers = flush(&mut fleet, 0);
-    fleet.hosts[0].engine().not_taken(&WatchRequest::Flush(1));
-    fleet.sight(0, Sighting::Flushed(Flushed { id: 1, ..Flushed::default() }));
+    fleet.hosts[0].engine().not_taken(&WatchRequest::Flush(Question::Flush(1)));
+    fleet.sight(0, Sighting::Flushed(Flushed::without_open_files(Question::Flush(1))));
     assert!(is_waiting(&answers));
     fleet.pass(0, 100);
     fleet.answer_asks(0);

@@ -38,7 +38,7 @@ fn fsck(fleet: &mut Fleet, events: Events) -> ScrubReport {
                 fleet.look(0);
             }
             while fleet.answer_asks(0) {}
-            fleet.sight(0, Sighting::Flushed(Flushed { id, ..Flushed::default() }));
+            fleet.sight(0, Sighting::Flushed(Flushed::without_open_files(id)));
         } else if fleet.hosts[0].engine().has_folder_to_check() {
             fleet.pass(0, 0);
         } else {

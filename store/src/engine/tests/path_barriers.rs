@@ -9,7 +9,7 @@ use super::fleet::{Fleet, rel, share};
 use crate::engine::cluster::peer_requests::{PeerRequest, QUESTIONS_VERSION};
 use crate::engine::peer_message::PeerMessage;
 use crate::engine::ports::{Answer, Query, Scope};
-use crate::observation::{Flushed, Hint, Observation, Place, Seen, Sighting};
+use crate::observation::{Flushed, Hint, Observation, Place, Question, Seen, Sighting};
 
 /// The answer that a wait for the latest change in all folders gets at once.
 fn wait(fleet: &mut Fleet, at: usize, below: &str) -> Option<Answer> {
@@ -136,7 +136,11 @@ fn a_flush_names_only_the_troubles_of_its_path() {
         let answers = fleet.ask_only(0, Query::Flush { below: rel(below), timeout_ms: 60_000 });
         fleet.sight(
             0,
-            Sighting::Flushed(Flushed { id, open_count: 1, open: vec![rel("logs/open")] }),
+            Sighting::Flushed(Flushed {
+                id: Question::Flush(id),
+                open_count: 1,
+                open: vec![rel("logs/open")],
+            }),
         );
         answers
     });

@@ -499,7 +499,7 @@ fn an_unreadable_file_is_replaced_unless_it_may_have_been_written() {
         };
         // The walk of this harness would read the file.
         fleet.forget_ask(1, &WatchRequest::Flush(id));
-        fleet.sight(1, Sighting::Flushed(Flushed { id, ..Flushed::default() }));
+        fleet.sight(1, Sighting::Flushed(Flushed::without_open_files(id)));
         fleet.converge();
         fleet.assert_same();
         assert!(!had_writer && all_have(&fleet, "f", &sound));

@@ -15,10 +15,8 @@ use crate::engine::fatal::Fatal;
 use crate::engine::pending::explanation::FlushRule;
 use crate::engine::state::Engine;
 use crate::name::RelPath;
+use crate::observation::Question;
 use crate::placed::{LocalId, Placed};
-
-/// The numbers of the rounds begin here, apart from those of other questions to the watcher.
-const FIRST_ROUND: u64 = 1 << 61;
 
 /// What a round waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -173,7 +171,7 @@ impl Engine {
         order.count += 1;
         let zone = self.order.services.zones().at(&directory);
         order.rounds.insert(number, Round { directory, kind, unsent: None, precedes_draft: false });
-        self.out.push_back(self.order.services.flush_request(FIRST_ROUND + number, zone));
+        self.out.push_back(self.order.services.flush_request(Question::Round(number), zone));
         number
     }
 
@@ -213,10 +211,9 @@ impl Engine {
         order.copies.contains_key(&id) || round.is_some_and(|it| it.kind == Awaited::Files)
     }
 
-    /// Takes the watcher's answer if it is about a round, and returns whether it was.
-    pub(in crate::engine) fn round_flushed(&mut self, question: u64) -> Result<bool, Fatal> {
-        let number = question.wrapping_sub(FIRST_ROUND);
-        let Some(round) = self.writers.order.rounds.get(&number) else { return Ok(false) };
+    /// Takes the watcher's answer to the question of a round.
+    pub(in crate::engine) fn round_flushed(&mut self, number: u64) -> Result<(), Fatal> {
+        let Some(round) = self.writers.order.rounds.get(&number) else { return Ok(()) };
         let (directory, kind, mut unsent) = (round.directory.clone(), round.kind, BTreeSet::new());
         for id in self.pending.ids().chain(self.contents.snapshots.ended()).collect::<Vec<_>>() {
             if self.path_of_row(id)?.is_some_and(|path| path.is_within(&directory))
@@ -227,12 +224,12 @@ impl Engine {
             }
         }
         self.writers.order.rounds.entry(number).and_modify(|round| round.unsent = Some(unsent));
-        Ok(true)
+        Ok(())
     }
 
-    /// The watcher did not take a question. If it was that of a round, its rows begin a new one.
-    pub(in crate::engine) fn round_not_taken(&mut self, question: u64) {
-        self.writers.order.rounds.remove(&question.wrapping_sub(FIRST_ROUND));
+    /// The watcher did not take the question of a round. Its rows begin a new one.
+    pub(in crate::engine) fn round_not_taken(&mut self, number: u64) {
+        self.writers.order.rounds.remove(&number);
     }
 
     /// The copy of a database begins. `directory` is that of this writer, if it is in one.

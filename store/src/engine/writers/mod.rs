@@ -22,6 +22,7 @@ use self::last_changes::LastChanges;
 use self::needed_files::NeededFiles;
 use self::reused_names::ReusedNames;
 use self::set_aside::OpenSet;
+use crate::engine::cuts::CutEvent;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::name::RelPath;
@@ -115,11 +116,11 @@ impl Engine {
         self.follow_lags(&own);
         self.writers.own = own;
         if fences == self.writers.fences {
-            return self.follow_cuts();
+            return self.step_cuts(CutEvent::ServicesChanged);
         }
         self.writers.unreported.retain(|path| fences.crossed_at(path, Reach::Entry).is_some());
         self.writers.fences = fences;
-        self.follow_cuts()?;
+        self.step_cuts(CutEvent::ServicesChanged)?;
         if !self.is_live() {
             // All rows will be compared.
             return Ok(());

@@ -104,6 +104,11 @@ impl OutgoingCut {
         self.offers.keys().copied()
     }
 
+    /// The newest first, or each end would open an offer that is still queued.
+    pub(super) fn tickets_to_end(&self) -> impl Iterator<Item = Ticket> {
+        self.tickets().rev()
+    }
+
     pub(super) fn has_offer(&self, ticket: Ticket) -> bool {
         self.offers.contains_key(&ticket)
     }

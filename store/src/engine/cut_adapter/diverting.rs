@@ -7,6 +7,7 @@
 use crate::agreed::Touched;
 use crate::cuts::CutMode;
 use crate::cuts::marks::{CutMark, CutMarks, Suspicion};
+use crate::engine::cuts::{CutEvent, known_names_in};
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::WaitReason;
 use crate::engine::row_view::{Actual, is_unchanged};
@@ -46,6 +47,23 @@ fn is_from_disk(op: &Op) -> bool {
 }
 
 impl Engine {
+    pub(super) fn mark_for_cut(&mut self, path: RelPath, mark: impl Into<CutMark>) {
+        self.cuts.mark(path, mark, self.clock.now_ms);
+    }
+
+    fn mark_uneven(&mut self, path: RelPath) {
+        self.cuts.mark_uneven(path, self.clock.now_ms);
+    }
+
+    /// Whether a queued row has to wait, because its directory is about to get cuts again.
+    pub(in crate::engine) fn waits_for_cuts(&self, id: LocalId) -> Result<bool, Fatal> {
+        let returning = self.cuts.returning();
+        Ok(!returning.is_empty()
+            && self
+                .path_of_row(id)?
+                .is_some_and(|path| returning.iter().any(|it| path.is_within(it))))
+    }
+
     /// Turns a sighting in a directory with cuts into marks. Returns any other.
     pub(in crate::engine) fn divert_sighting(
         &mut self,
@@ -60,12 +78,12 @@ impl Engine {
                 };
                 self.mark_for_cut(look.path, suspicion);
             }
-            Sighting::Looked { dir, looks, .. } if self.is_cut_path(&dir) => {
+            Sighting::Looked { dir, looks, .. } if self.cuts.covers(&dir) => {
                 self.divert_walk(&dir, looks)?;
             }
-            Sighting::Listed { dir, names, .. } if self.is_cut_path(&dir) => {
-                let mut missing = self.known_names_in(&dir)?;
-                missing.extend(self.cuts.services.values().flat_map(|it| it.draft.names_in(&dir)));
+            Sighting::Listed { dir, names, .. } if self.cuts.covers(&dir) => {
+                let mut missing = known_names_in(self, &dir)?;
+                missing.extend(self.cuts.drafted_names_in(&dir));
                 for name in &names {
                     missing.remove(name);
                 }
@@ -73,11 +91,11 @@ impl Engine {
                     self.mark_for_cut(dir.join(&name), CutMark::TREE);
                 }
             }
-            Sighting::Unlisted { dir, .. } if self.is_cut_path(&dir) => {
+            Sighting::Unlisted { dir, .. } if self.cuts.covers(&dir) => {
                 self.mark_for_cut(dir, CutMark::TREE);
             }
             Sighting::EventsLost => {
-                for directory in self.cuts.directories.keys().cloned().collect::<Vec<_>>() {
+                for directory in self.cuts.directories().cloned().collect::<Vec<_>>() {
                     self.mark_for_cut(directory, CutMark::TREE);
                 }
                 return Ok(Some(Sighting::EventsLost));
@@ -95,7 +113,7 @@ impl Engine {
     }
 
     fn is_look_diverted(&self, look: &Observation) -> Result<bool, Fatal> {
-        if look.place != Place::Folder || !self.is_cut_path(&look.path) {
+        if look.place != Place::Folder || !self.cuts.covers(&look.path) {
             return Ok(false);
         }
         let Some((parent, name)) = look.path.split() else { return Ok(false) };
@@ -137,21 +155,18 @@ impl Engine {
         id: LocalId,
         row: &Placed,
     ) -> Result<bool, Fatal> {
-        if self.cuts.directories.is_empty()
-            || is_ignore_file(&row.name)
-            || self.pending.is_in_flight(id)
-        {
+        if !self.cuts.are_on() || is_ignore_file(&row.name) || self.pending.is_in_flight(id) {
             return Ok(false);
         }
         let Some(path) = self.path_of_row(id)? else { return Ok(false) };
         let logged = row.base.as_ref().map_or(Ok(None), |it| self.index.path_of(it.id))?;
-        if !self.is_cut_path(logged.as_ref().unwrap_or(&path))
+        if !self.cuts.covers(logged.as_ref().unwrap_or(&path))
             || self.is_ignored_row(id, row)?
             || self.is_being_placed(row)?
         {
             return Ok(false);
         }
-        if !self.is_cut_path(&path) {
+        if !self.cuts.covers(&path) {
             // It was moved out. The cut deletes it there, so it is new here.
             let below = self.rows().below(id, usize::MAX / 2)?.unwrap_or_default();
             for id in [id].into_iter().chain(below) {
@@ -195,12 +210,12 @@ impl Engine {
 
     /// Leaves a file of the log to the next cut instead of placing it, if it is in a directory with cuts. Returns whether it is.
     pub(in crate::engine) fn divert_file(&mut self, file: FileId) -> Result<bool, Fatal> {
-        if self.cuts.directories.is_empty() || self.cuts.to_place.contains_key(&file) {
+        if !self.cuts.are_on() || self.cuts.to_place.contains_key(&file) {
             return Ok(false);
         }
         let row = self.row_of(file)?;
         let paths = [self.index.path_of(file)?, row.map_or(Ok(None), |id| self.path_of_row(id))?];
-        if !paths.iter().flatten().next().is_some_and(|it| self.is_cut_path(it)) {
+        if !paths.iter().flatten().next().is_some_and(|it| self.cuts.covers(it)) {
             return Ok(false);
         }
         let both = row.map_or(Ok(None), |id| self.row(id))?.zip(self.index.record(file)?);
@@ -210,17 +225,9 @@ impl Engine {
         Ok(true)
     }
 
-    fn mark_uneven(&mut self, path: RelPath) {
-        if let Some(directory) = self.cuts.directory_of(&path) {
-            directory.uneven.insert(path.clone());
-            directory.mark(path, Suspicion::Unknown.into(), self.clock.now_ms);
-        }
-    }
-
     /// Whether a row is in a directory with cuts.
     pub(in crate::engine) fn is_cut_row(&self, id: LocalId) -> Result<bool, Fatal> {
-        Ok(!self.cuts.directories.is_empty()
-            && self.path_of_row(id)?.is_some_and(|it| self.is_cut_path(&it)))
+        Ok(self.cuts.are_on() && self.path_of_row(id)?.is_some_and(|it| self.cuts.covers(&it)))
     }
 
     /// Lets a file be placed even if it is in a directory with cuts.
@@ -241,10 +248,10 @@ impl Engine {
         change: &Change,
         touched: &[Touched],
     ) -> Result<(), Fatal> {
-        if self.index.services().all().is_empty() && self.cuts.services.is_empty() {
+        if self.index.services().all().is_empty() && !self.cuts.has_turns() {
             return Ok(());
         }
-        self.follow_cuts()?;
+        self.step_cuts(CutEvent::ServicesChanged)?;
         let records = self
             .index
             .services()

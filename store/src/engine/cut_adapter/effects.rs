@@ -1,0 +1,164 @@
+//! Carries out the effects of cuts.
+
+use std::collections::BTreeSet;
+
+use crate::contents::{ContentCommand, OfferRequest, OfferedFile, Reading};
+use crate::cuts::marks::{CutMark, Suspicion};
+use crate::engine::cuts::{CutEffect, CutView, SealedCut, noted_turns};
+use crate::engine::fatal::Fatal;
+use crate::engine::ports::{Outgoing, WatchRequest};
+use crate::engine::state::Engine;
+use crate::folder::{Found, Kind, Stat};
+use crate::name::RelPath;
+use crate::placed::{Placed, Seen};
+use crate::reconcile::Base;
+use crate::requests::Answer;
+use crate::time::Time;
+
+impl Engine {
+    pub(super) fn carry_out_for_cuts(&mut self, effect: CutEffect) -> Result<(), Fatal> {
+        match effect {
+            CutEffect::Watch(ask) => self.ask_watch(ask),
+            CutEffect::Answer(request, answer) => (request.reply)(Answer::PauseService(answer)),
+            CutEffect::Request(request) => self.request(request)?,
+            CutEffect::StartJob(work) => {
+                let ring = self.cut_bell.ring.clone();
+                self.in_background(move || {
+                    (work.0)();
+                    // A bell that is ringing already is enough.
+                    let _ = ring.try_send(());
+                });
+            }
+            CutEffect::Discard(litter) => drop(self.in_background(|| drop(litter))),
+            CutEffect::MakeRoom(bytes) => self.disk.history.make_room(bytes),
+            CutEffect::AskForRoom => self.ask_for_room_ahead()?,
+            CutEffect::LogFailure(directory, why) => {
+                if self.may_log() {
+                    log::info!("event=cut_failed directory=\"{directory}\" reason={why}");
+                }
+            }
+            CutEffect::NoteTurn(token) => noted_turns::add(&self.index, token)?,
+            CutEffect::Checkpoint => self.checkpoint_within(0),
+            CutEffect::Began(directory) => self.hand_over_to_cuts(&directory)?,
+            CutEffect::Ended { directory, uneven } => self.take_back(&directory, uneven)?,
+            CutEffect::TakeAsEdit(id) => self.take_as_edit(id)?,
+            CutEffect::Surveyed(path) => {
+                self.sightings.left_out.remove(&path);
+                self.sightings.open_for_writing.remove(&path);
+            }
+            CutEffect::LeaveOut(path, why) => _ = self.sightings.left_out.insert(path, why),
+            CutEffect::Send(cut) => self.offer_cut(cut),
+            CutEffect::EndOffer(ticket) => self.end_ticket(ticket),
+            CutEffect::KeepOffers(tickets) => self.contents.undecided_offers.extend(tickets),
+            CutEffect::Committed { directory, since_ms } => {
+                self.cut_is_committed(&directory, since_ms);
+            }
+            CutEffect::DropRows(id) => self.drop_rows_from(id)?,
+            CutEffect::CancelPlacing(file) => self.inbound.unplaced.remove(file),
+            CutEffect::WriteRow(path, seen) => {
+                if !self.base_row_on_log(&path, Some(*seen))? {
+                    self.mark_for_cut(path, CutMark::TREE);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn offer_cut(&mut self, cut: SealedCut) {
+        let (peers, quorum) = (self.peers(), self.quorum());
+        self.cuts.sending.begin(cut, |path, file| {
+            let ticket = self.contents.new_ticket();
+            self.out.push_back(Outgoing::Content(ContentCommand::Offer(OfferRequest {
+                ticket,
+                file: OfferedFile::Cut { path, copy: file.copy.clone() },
+                expect: file.stat,
+                reading: Reading::InPlace,
+                basis: file.basis,
+                peers: peers.clone(),
+                quorum: quorum.clone(),
+            })));
+            ticket
+        });
+    }
+
+    /// Makes marks of all work that is pending in a directory whose cuts have begun.
+    fn hand_over_to_cuts(&mut self, directory: &RelPath) -> Result<(), Fatal> {
+        self.tell_watcher_services();
+        self.clients.barriers.flushes.begin_again_at(directory);
+        for id in self.unsent_rows() {
+            if let Some((row, path)) = self.row(id)?.zip(self.path_of_row(id)?)
+                && self.divert_row(id, &row)?
+            {
+                self.mark_for_cut(path, Suspicion::Written);
+            }
+        }
+        let left_out = self.sightings.left_out.iter().map(|(path, _)| path);
+        for path in left_out.chain(&self.sightings.open_for_writing).cloned().collect::<Vec<_>>() {
+            self.mark_for_cut(path, CutMark::TREE);
+        }
+        Ok(())
+    }
+
+    /// Replicates a directory file by file again. A walk finds what has changed since the last cut.
+    fn take_back(&mut self, directory: &RelPath, uneven: BTreeSet<RelPath>) -> Result<(), Fatal> {
+        self.tell_watcher_services();
+        self.ask_watch(WatchRequest::Rescan(directory.clone()));
+        self.clients.barriers.flushes.begin_again_at(directory);
+        if self.writers.is_own(directory) {
+            uneven.iter().try_for_each(|path| self.take_as_edit_of_log(path))?;
+        }
+        for path in uneven {
+            let file = self.index.resolve(&path)?;
+            let rows = [self.resolve_local(&path)?, file.map_or(Ok(None), |it| self.row_of(it))?];
+            rows.into_iter().flatten().try_for_each(|id| self.settle(id))?;
+            if let Some(file) = file {
+                self.inbound.unplaced.insert(file);
+            }
+        }
+        Ok(())
+    }
+
+    /// The log's version at a path came from this disk, although its row does not say so. Without that base, the file would
+    /// conflict with its own former version.
+    fn take_as_edit_of_log(&mut self, path: &RelPath) -> Result<(), Fatal> {
+        let mut seen = self.rows().at_path(path)?.and_then(|(_, row)| row.seen);
+        if seen.is_none()
+            && let Found::Present(stat) = self.disk.folder.look(path)
+            && stat.kind != Kind::Special
+        {
+            // Without its change time, the walk reads its attributes.
+            seen = Some(self.seen(Stat { ctime: Time::default(), ..stat }, None, None));
+        }
+        if let Some(seen) = &mut seen {
+            seen.body = None;
+        }
+        self.base_row_on_log(path, seen).map(drop)
+    }
+
+    /// Writes the row at a path, so that any difference between `seen` and the log is an edit. Returns false if its
+    /// directory has no row.
+    fn base_row_on_log(&mut self, path: &RelPath, seen: Option<Seen>) -> Result<bool, Fatal> {
+        let Some((above, name)) = path.split() else { return Ok(true) };
+        let Some(parent) = self.resolve_local(&above)? else { return Ok(false) };
+        let id = self.row_at(parent, &name)?.map_or_else(|| self.rows.new_id(), |(id, _)| id);
+        let mut base = None;
+        if let Some(file) = self.index.resolve(path)?
+            && let Some(agreed) = self.agreed(file)?
+        {
+            if let Some(other) = self.row_of(file)?.filter(|other| *other != id)
+                && let Some(row) = self.row(other)?
+            {
+                self.set_row(other, Some(&Placed { base: None, ..row }))?;
+            }
+            self.lifecycle.suspects.remove(&file);
+            base = Some(Base { id: file, view: agreed.view, version: agreed.version });
+        }
+        self.forget_local(id);
+        self.pending.end_missing(id);
+        let row = Placed { parent, name, seen, base, hold: None };
+        self.rules_moved(&row);
+        self.note_long_lists(id, &row);
+        self.set_row(id, (row.seen.is_some() || row.base.is_some()).then_some(&row))?;
+        Ok(true)
+    }
+}

@@ -1,0 +1,136 @@
+//! What the cuts read of the engine.
+
+use std::collections::BTreeSet;
+
+use pickbox_raft::core::ids::NodeId;
+
+use crate::contents::Quorum;
+use crate::engine::cuts::{Condition, CutView};
+use crate::engine::fatal::Fatal;
+use crate::engine::gates::Activity;
+use crate::engine::rows::RowReader;
+use crate::engine::sightings::attributes::AttributesUnknown;
+use crate::engine::sightings::left_out::AllLeftOut;
+use crate::engine::state::Engine;
+use crate::folder::{Dir, Folder, Found, Stat};
+use crate::ignored::Ignored;
+use crate::index::Index;
+use crate::kept_cuts::GuardTerms;
+use crate::name::{Name, RelPath};
+use crate::placed::{LocalId, Seen};
+use crate::record::Body;
+use crate::securing::Obstacle;
+
+impl CutView for Engine {
+    fn me(&self) -> NodeId {
+        self.me
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.clock.now_ms
+    }
+
+    fn wall_ms(&self) -> u64 {
+        self.wall_now_ms()
+    }
+
+    fn holds(&self, condition: Condition<'_>) -> bool {
+        match condition {
+            Condition::Live => self.is_live(),
+            Condition::MaySend => {
+                self.has_scanned() && self.may(Activity::Flush) && !self.misses_rules()
+            }
+            Condition::Adopting => self.lifecycle.adoption.is_some(),
+            Condition::AfterPowerLoss => self.lifecycle.cut.is_some(),
+            Condition::ShortOfSpace => self.waits_for_space(),
+            Condition::HasReflinks => self.disk.history.has_reflinks(),
+            Condition::Proposing => self.outbound.in_flight.is_some(),
+            Condition::Writes(directory) => self.writers.is_own(directory),
+            Condition::HasAllOf(directory) => {
+                self.has_scanned()
+                    && self.lifecycle.suspects.is_empty()
+                    && self.has_all_files_of(directory)
+            }
+            Condition::Distrusts(id) => self.scrubs.distrusts(id),
+            Condition::OfferStalls(ticket) => self.contents.transfers.is_offer_stalled(ticket),
+        }
+    }
+
+    fn checkpoints(&self) -> u64 {
+        self.lifecycle.checkpoint.count
+    }
+
+    fn quorum(&self) -> Quorum {
+        Self::quorum(self)
+    }
+
+    fn guard_terms(&self) -> GuardTerms {
+        Self::guard_terms(self)
+    }
+
+    fn index(&self) -> &Index {
+        &self.index
+    }
+
+    fn rows(&self) -> RowReader<'_> {
+        Self::rows(self)
+    }
+
+    fn unsent_rows(&self) -> Vec<LocalId> {
+        self.pending.ids().chain(self.contents.snapshots.ended()).collect()
+    }
+
+    fn left_out(&self) -> &AllLeftOut {
+        &self.sightings.left_out
+    }
+
+    fn open_for_writing(&self) -> &BTreeSet<RelPath> {
+        &self.sightings.open_for_writing
+    }
+
+    fn folder(&self) -> &Folder {
+        &self.disk.folder
+    }
+
+    fn staging(&self) -> &Dir {
+        &self.disk.staging
+    }
+
+    fn look(&mut self, parent: LocalId, name: &Name) -> Found {
+        Self::look(self, parent, name)
+    }
+
+    fn may_be_database(&mut self, id: LocalId) -> Result<bool, Fatal> {
+        self.is_database(Some(id))
+    }
+
+    fn read_entry(
+        &mut self,
+        (dir, name, stat): (&Dir, &Name, &Stat),
+        body: Option<Body>,
+        known: Option<&Seen>,
+    ) -> Result<Result<Seen, Obstacle>, Fatal> {
+        let read = match self.read_attributes_in(dir, name, stat, known) {
+            Ok(read) => read,
+            Err(AttributesUnknown::Changed) => return Ok(Err(Obstacle::Changed)),
+            Err(AttributesUnknown::Failed(_)) => return Ok(Err(Obstacle::Unreadable)),
+        };
+        let mut seen = self.seen(*stat, body, known).with(Some(read.attached));
+        if known.is_none() {
+            self.inherit_at(dir.path(), &mut seen)?;
+        }
+        Ok(if seen.lacks_names() || read.is_denied { Err(Obstacle::Unreadable) } else { Ok(seen) })
+    }
+
+    fn is_ignored(&mut self, path: &RelPath, is_dir: bool) -> Result<bool, Fatal> {
+        Ok(self.ignored_here(path, is_dir)?.is_some())
+    }
+
+    fn rules_to_come(&self) -> Result<Ignored, Fatal> {
+        Self::rules_to_come(self)
+    }
+
+    fn has_undecodable_rules(&mut self, path: &RelPath, further: &Ignored) -> Result<bool, Fatal> {
+        Self::has_undecodable_rules(self, path, further)
+    }
+}
