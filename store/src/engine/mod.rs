@@ -34,6 +34,7 @@ mod inbound;
 mod invariants;
 mod keeping;
 mod lag;
+mod lag_adapter;
 mod lifecycle;
 mod order;
 mod outbound;

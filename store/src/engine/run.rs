@@ -192,7 +192,7 @@ impl Engine {
         self.path_reports_turn();
         self.peer_status_turn()?;
         self.directory_times_turn()?;
-        self.lags_turn()?;
+        self.lags_pass()?;
         self.pending.end_turn();
         self.waits_turn()
     }

@@ -51,7 +51,7 @@ impl Engine {
             CutEffect::EndOffer(ticket) => self.end_ticket(ticket),
             CutEffect::KeepOffers(tickets) => self.contents.undecided_offers.extend(tickets),
             CutEffect::Committed { directory, since_ms } => {
-                self.cut_is_committed(&directory, since_ms);
+                self.lags.cut_is_committed(&directory, since_ms, self.lag_moment());
             }
             CutEffect::DropRows(id) => self.drop_rows_from(id)?,
             CutEffect::CancelPlacing(file) => self.inbound.unplaced.remove(file),

@@ -49,7 +49,7 @@ impl CutView for Engine {
             Condition::HasAllOf(directory) => {
                 self.has_scanned()
                     && self.lifecycle.suspects.is_empty()
-                    && self.has_all_files_of(directory)
+                    && self.lags.has_all_files_of(directory)
             }
             Condition::Distrusts(id) => self.scrubs.distrusts(id),
             Condition::OfferStalls(ticket) => self.contents.transfers.is_offer_stalled(ticket),

@@ -76,7 +76,7 @@ impl Engine {
             if self.pending.is_refused(id) {
                 continue;
             }
-            self.version_is_committed(id);
+            self.lags.version_is_committed(id, self.lag_moment());
             self.settle(id)?;
             let repeats = self.pending.is_queued(id)
                 && self.row(id)?.is_some_and(|row| DiskFacts::of(&row) == proposed);

@@ -2,13 +2,18 @@
 //!
 //! `unsent` follows the writer's changes into the log, and `lacking` those of the log into the folder. Each change is
 //! assigned to its service when it arises, so that `report` searches nothing.
+//!
+//! [`Lags`] does not know the engine. It reads through a [`LagView`], and `lag_adapter` connects it.
 
 mod lacking;
 mod oldest;
 mod report;
+#[cfg(test)]
+mod tests;
 mod timeline;
 mod unsent;
 mod verdict;
+mod view;
 
 use std::collections::BTreeMap;
 
@@ -16,11 +21,8 @@ use self::oldest::Oldest;
 use self::timeline::Timeline;
 use self::unsent::VersionRead;
 use self::verdict::LagVerdict;
-use crate::engine::fatal::Fatal;
-use crate::engine::ports::{Outgoing, WatchRequest};
-use crate::engine::state::Engine;
+pub(super) use self::view::{Carrier, LagView, Moment, Service};
 use crate::name::RelPath;
-use crate::observation::OwnService;
 use crate::placed::LocalId;
 use crate::record::FileId;
 
@@ -32,8 +34,8 @@ pub(super) struct Lags {
     is_complete: bool,
     /// The unsent rows that have a version on its way.
     reads: BTreeMap<LocalId, VersionRead>,
-    /// The services of this writer, as the watcher was told.
-    own: Vec<OwnService>,
+    /// The services of this writer.
+    own: Vec<(RelPath, u64)>,
 }
 
 /// The measurements of one service. Times are in milliseconds of this run.
@@ -62,70 +64,44 @@ impl Lags {
         let has = |directory: &RelPath| paths.iter().any(|path| path.is_within(directory));
         self.services.iter_mut().filter(move |(directory, _)| has(directory)).map(|(_, it)| it)
     }
-}
 
-impl Engine {
-    /// Takes up the services that the rules name now. `own` has the directories of this writer.
-    pub(super) fn follow_lags(&mut self, own: &[RelPath]) {
-        let (mut former, mut watched) = (std::mem::take(&mut self.lags.services), Vec::new());
-        for (directory, writer) in self.index.rules().writers() {
-            let record = self.index.services().at(&directory);
-            if writer.lock.is_none() && record.is_none() {
-                continue;
-            }
-            self.lags.is_complete &= former.contains_key(&directory);
+    /// Takes up the services that the rules name now. Returns whether [`Self::own`] has changed.
+    pub(super) fn follow(&mut self, services: Vec<Service>, now: Moment) -> bool {
+        let (mut former, mut own) = (std::mem::take(&mut self.services), Vec::new());
+        for Service { directory, own_since_ms } in services {
+            self.is_complete &= former.contains_key(&directory);
             let mut service = former.remove(&directory).unwrap_or_else(|| ServiceLag {
-                began_index: self.index.position().index.get(),
-                began_ms: self.clock.now_ms,
+                began_index: now.index,
+                began_ms: now.ms,
                 ..ServiceLag::default()
             });
-            let is_own = own.contains(&directory);
+            let is_own = own_since_ms.is_some();
             if std::mem::replace(&mut service.is_own, is_own) != is_own {
                 (service.unsent, service.verdict) = (Oldest::default(), LagVerdict::default());
             }
-            if is_own {
-                let turn = record.and_then(|it| it.turns.last());
-                let began_ms = turn.map_or_else(|| self.wall_now_ms(), |it| it.began_ms);
-                watched.push(OwnService {
-                    directory: directory.clone(),
-                    began_ms,
-                    has_cuts: false,
-                });
-            }
-            self.lags.services.insert(directory, service);
+            own.extend(own_since_ms.map(|began_ms| (directory.clone(), began_ms)));
+            self.services.insert(directory, service);
         }
-        if watched != self.lags.own {
-            let Lags { services, reads, .. } = &mut self.lags;
-            reads.retain(|id, _| services.values().any(|it| it.unsent.contains(*id)));
-            self.pending.list_changes(!watched.is_empty());
-            self.lags.own = watched;
-            self.tell_watcher_services();
+        if own == self.own {
+            return false;
         }
+        self.reads.retain(|id, _| self.services.values().any(|it| it.unsent.contains(*id)));
+        self.own = own;
+        true
     }
 
-    /// Tells the watcher which services this node writes.
-    pub(super) fn tell_watcher_services(&mut self) {
-        let own = self
-            .lags
-            .own
-            .iter()
-            .map(|it| OwnService { has_cuts: self.cuts.covers(&it.directory), ..it.clone() });
-        let own = own.collect();
-        self.out.push_back(Outgoing::Watch(WatchRequest::Services(own)));
+    /// The services of this writer, each with its [`Service::own_since_ms`].
+    pub(super) fn own(&self) -> &[(RelPath, u64)] {
+        &self.own
+    }
+
+    pub(super) fn has_services(&self) -> bool {
+        !self.services.is_empty()
     }
 
     /// Whether the folder shows all committed changes of a service.
     pub(super) fn has_all_files_of(&self, directory: &RelPath) -> bool {
-        self.lags.is_complete
-            && self.lags.services.get(directory).is_some_and(|it| it.lacking.first().is_none())
-    }
-
-    /// Brings the measurements up to date with the pending work.
-    pub(super) fn lags_turn(&mut self) -> Result<(), Fatal> {
-        if self.lags.services.is_empty() {
-            return Ok(());
-        }
-        self.review_unsent()?;
-        self.review_lacking()
+        self.is_complete
+            && self.services.get(directory).is_some_and(|it| it.lacking.first().is_none())
     }
 }

@@ -167,7 +167,7 @@ impl Engine {
     fn end_snapshot(&mut self, id: LocalId, row: &mut Placed) -> Result<bool, Fatal> {
         let in_log = row.base.as_ref().map(|base| &base.view.body);
         if self.contents.snapshots.get(id).is_some_and(|snapshot| snapshot.has(in_log)) {
-            self.snapshot_is_in_log(id);
+            self.lags.snapshot_is_in_log(id);
         }
         let outdated = self.contents.snapshots.remove(id).filter(OfferedSnapshot::is_outdated);
         let Some((snapshot, seen)) = outdated.zip(row.seen.as_mut()) else { return Ok(false) };

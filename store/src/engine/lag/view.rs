@@ -1,0 +1,62 @@
+//! All that the measurements know of the rest of the host.
+
+use pickbox_types::service_lag::ServiceProgress;
+
+use crate::contents::Ticket;
+use crate::cuts::CutStatus;
+use crate::engine::fatal::Fatal;
+use crate::name::RelPath;
+use crate::placed::LocalId;
+use crate::record::FileId;
+
+/// The last entry that was applied, and the time in milliseconds of this run.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::engine) struct Moment {
+    pub(in crate::engine) index: u64,
+    pub(in crate::engine) ms: u64,
+}
+
+/// A service that the rules name.
+#[derive(Debug)]
+pub(in crate::engine) struct Service {
+    pub(in crate::engine) directory: RelPath,
+    /// If this host is its writer: since when, in milliseconds since 1970.
+    pub(in crate::engine) own_since_ms: Option<u64>,
+}
+
+/// What carries a change of a row that the log lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::engine) enum Carrier {
+    NothingYet,
+    /// The proposal in flight.
+    Proposal,
+    /// The offer of a snapshot of its file.
+    Snapshot(Ticket),
+    /// A snapshot whose offer has ended.
+    EndedSnapshot,
+}
+
+/// Reads the pending work, the cuts and the reports of other hosts.
+pub(in crate::engine) trait LagView {
+    fn now(&self) -> Moment;
+
+    /// `None` if the log lacks no change of the row.
+    fn carrier_of(&self, id: LocalId) -> Result<Option<Carrier>, Fatal>;
+    /// The paths of a row on this disk and in the log.
+    fn paths_of_row(&self, id: LocalId) -> Result<Vec<RelPath>, Fatal>;
+
+    /// Whether the folder lacks the log's version of a file.
+    fn lacks(&self, file: FileId) -> bool;
+    /// The number of such files, or more.
+    fn lacking_count(&self) -> usize;
+    /// Whether the start has found all of them.
+    fn knows_all_lacking(&self) -> bool;
+    /// Calls `visit` for each, with its paths and the entry of its newest version.
+    fn visit_lacking(&self, visit: &mut dyn FnMut(FileId, &[RelPath], u64)) -> Result<(), Fatal>;
+
+    /// Since when a directory has changes that no cut has brought into the log.
+    fn uncut_since_ms(&self, directory: &RelPath) -> Option<u64>;
+    fn cut_status(&self, directory: &RelPath) -> Option<CutStatus>;
+    /// The last report of a service's writer, if it is recent.
+    fn report_of_writer(&self, directory: &RelPath) -> Option<&ServiceProgress>;
+}

@@ -1,0 +1,149 @@
+//! Connects the measurements of [`lag`](super::lag) with the engine.
+
+use pickbox_types::service_lag::{REPORT_VALID_MS, ServiceProgress};
+
+use crate::agreed::Touched;
+use crate::cuts::CutStatus;
+use crate::engine::clients::explain::PendingItem;
+use crate::engine::fatal::Fatal;
+use crate::engine::lag::{Carrier, LagView, Lags, Moment, Service};
+use crate::engine::pending::reason::Wait;
+use crate::engine::ports::{Outgoing, WatchRequest};
+use crate::engine::state::Engine;
+use crate::name::RelPath;
+use crate::observation::OwnService;
+use crate::placed::LocalId;
+use crate::record::FileId;
+
+impl Engine {
+    pub(super) fn lag_moment(&self) -> Moment {
+        Moment { index: self.index.position().index.get(), ms: self.clock.now_ms }
+    }
+
+    /// Nothing that the view answers depends on the measurements, so it does not miss them meanwhile.
+    fn with_lags<T>(&mut self, work: impl FnOnce(&mut Lags, &Self) -> T) -> T {
+        let mut lags = std::mem::take(&mut self.lags);
+        let result = work(&mut lags, self);
+        self.lags = lags;
+        result
+    }
+
+    /// Takes up the services that the rules name now. `own` has the directories of this writer.
+    pub(super) fn follow_lags(&mut self, own: &[RelPath]) {
+        let mut services = Vec::new();
+        for (directory, writer) in self.index.rules().writers() {
+            let record = self.index.services().at(&directory);
+            if writer.lock.is_some() || record.is_some() {
+                let turn = record.and_then(|it| it.turns.last());
+                let began_ms = || turn.map_or_else(|| self.wall_now_ms(), |it| it.began_ms);
+                let own_since_ms = own.contains(&directory).then(began_ms);
+                services.push(Service { directory, own_since_ms });
+            }
+        }
+        if self.lags.follow(services, self.lag_moment()) {
+            self.pending.list_changes(!self.lags.own().is_empty());
+            self.tell_watcher_services();
+        }
+    }
+
+    /// Tells the watcher which services this node writes.
+    pub(super) fn tell_watcher_services(&mut self) {
+        let own = self.lags.own().iter().map(|(directory, began_ms)| OwnService {
+            directory: directory.clone(),
+            began_ms: *began_ms,
+            has_cuts: self.cuts.covers(directory),
+        });
+        self.out.push_back(Outgoing::Watch(WatchRequest::Services(own.collect())));
+    }
+
+    /// Notes the changes of the entry that is being applied, before they are queued for placing.
+    pub(super) fn note_service_changes(&mut self, touched: &[Touched]) {
+        if self.lags.has_services() {
+            self.with_lags(|lags, view| lags.note_changes(touched, view));
+        }
+    }
+
+    /// The watcher had kept back the change that it has just reported.
+    pub(super) fn change_was_delayed(&mut self, path: &RelPath, by_ms: u64) -> Result<(), Fatal> {
+        let Some(id) = self.resolve_local(path)? else { return Ok(()) };
+        self.with_lags(|lags, view| lags.change_was_delayed(id, by_ms, view))
+    }
+
+    /// Brings the measurements up to date with the pending work.
+    pub(super) fn lags_pass(&mut self) -> Result<(), Fatal> {
+        if !self.lags.has_services() {
+            return Ok(());
+        }
+        for id in self.pending.take_changed() {
+            if self.with_lags(|lags, view| lags.review_unsent(id, view))? {
+                self.pending.list_again(id);
+            }
+        }
+        self.with_lags(|lags, view| lags.review_lacking(view))
+    }
+
+    /// Measures all services.
+    pub(super) fn service_progress(&mut self) -> Result<Vec<ServiceProgress>, Fatal> {
+        self.lags_pass()?;
+        Ok(self.with_lags(|lags, view| lags.report(view)))
+    }
+}
+
+impl LagView for Engine {
+    fn now(&self) -> Moment {
+        self.lag_moment()
+    }
+
+    fn carrier_of(&self, id: LocalId) -> Result<Option<Carrier>, Fatal> {
+        let snapshots = &self.contents.snapshots;
+        let is_unsent = match self.pending.reason(id) {
+            // Under `open=skip`, the look at an open lock file never ends.
+            Some(Wait::Look { .. }) => self.seen_stat(id)?.is_none_or(|stat| stat.size > 0),
+            _ => self.pending.is_unsettled(id) || snapshots.has_ended(id),
+        };
+        Ok(is_unsent.then(|| match self.pending.offer(id) {
+            _ if snapshots.has_ended(id) => Carrier::EndedSnapshot,
+            Some(offer) if snapshots.is_on_offer(id) => Carrier::Snapshot(offer.ticket),
+            _ if self.pending.is_in_flight(id) => Carrier::Proposal,
+            _ => Carrier::NothingYet,
+        }))
+    }
+
+    fn paths_of_row(&self, id: LocalId) -> Result<Vec<RelPath>, Fatal> {
+        self.paths_of_item(PendingItem::Row(id))
+    }
+
+    fn lacks(&self, file: FileId) -> bool {
+        self.lacks_since(file).is_some()
+    }
+
+    fn lacking_count(&self) -> usize {
+        self.inbound.unplaced.all().len() + self.inbound.outdated.all().len()
+    }
+
+    fn knows_all_lacking(&self) -> bool {
+        self.is_live() && !self.is_recovering()
+    }
+
+    fn visit_lacking(&self, visit: &mut dyn FnMut(FileId, &[RelPath], u64)) -> Result<(), Fatal> {
+        for (since, id) in self.inbound.unplaced.all().chain(self.inbound.outdated.all()) {
+            let made = self.index.record(id)?.map_or(self.index.position().index, |it| it.made());
+            visit(id, &self.paths_of_item(PendingItem::File(id))?, since.max(made).get());
+        }
+        Ok(())
+    }
+
+    fn uncut_since_ms(&self, directory: &RelPath) -> Option<u64> {
+        self.cuts.unsent_since_ms(directory)
+    }
+
+    fn cut_status(&self, directory: &RelPath) -> Option<CutStatus> {
+        self.cuts.status(directory, self.clock.now_ms)
+    }
+
+    fn report_of_writer(&self, directory: &RelPath) -> Option<&ServiceProgress> {
+        let since_ms = self.clock.now_ms.saturating_sub(REPORT_VALID_MS);
+        let mut all = self.cluster.peer_statuses.heard_since(since_ms).flat_map(|it| &it.services);
+        all.find(|it| it.writer.is_some() && it.directory == *directory)
+    }
+}
