@@ -12,7 +12,7 @@ pub enum Survives {
     /// The end of the process.
     Kill,
     /// The loss of what is not synced.
-    PowerCut,
+    Outage,
 }
 
 /// The bytes of a file with this value.
@@ -60,7 +60,7 @@ pub fn save(
     let (new, name) = (Name::made(format!("{name}.new")), Name::made(name.into()));
     let file = state.create_anew(&new)?;
     file.write_all_at(&encode(value).ok_or("it cannot be encoded")?, 0)?;
-    if survives == Survives::PowerCut {
+    if survives == Survives::Outage {
         file.sync_data()?;
     }
     match state.rename_no_replace(&new, state, &name) {
@@ -70,7 +70,7 @@ pub fn save(
         }
         other => other?,
     }
-    if survives == Survives::PowerCut {
+    if survives == Survives::Outage {
         state.sync()?;
     }
     Ok(())

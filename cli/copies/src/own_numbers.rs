@@ -39,7 +39,7 @@ impl OwnNumbers {
     /// Stores the record if it has changed. After an error the next call tries again.
     pub(crate) fn save(&mut self, state: &Dir) {
         if self.is_unsaved {
-            match state_file::save(state, FILE, &self.numbers, Survives::PowerCut) {
+            match state_file::save(state, FILE, &self.numbers, Survives::Outage) {
                 Ok(()) => self.is_unsaved = false,
                 Err(error) => log::warn!("event=accounts_not_saved error=\"{error}\""),
             }

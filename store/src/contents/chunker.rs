@@ -1,6 +1,6 @@
 //! Lists the chunks of a content and hashes it, in one pass.
 //!
-//! Finding a cut and naming a chunk cost more than hashing the content. In an edited or copied file, a known chunk is
+//! Finding the end of a chunk and naming a chunk cost more than hashing the content. In an edited or copied file, a known chunk is
 //! mostly followed by the same chunks as before. So those are tried first, by their checksums (as in `RapidCDC`).
 
 use std::io::{self, Read};
@@ -38,7 +38,7 @@ impl Chunker {
     }
 
     /// Takes the bytes from [`Self::offset`] on: all the rest, or at least [`CHUNK_BYTES_MAX`]. It leaves those whose
-    /// cut may depend on later ones. `successors` tells which chunks follow one in another content, if any.
+    /// end may depend on later ones. `successors` tells which chunks follow one in another content, if any.
     pub(crate) fn take(&mut self, bytes: &[u8], mut successors: impl FnMut(&Chunk) -> Vec<Chunk>) {
         let is_all = u64::try_from(bytes.len()) == Ok(self.rest());
         let needed = if is_all { 1 } else { CHUNK_BYTES_MAX };
@@ -59,7 +59,7 @@ impl Chunker {
                 super::costs::hashed(taken);
                 self.hasher.update(taken);
             }
-            // A short rest is cut faster than its chunks are looked up.
+            // A short rest is split faster than its chunks are looked up.
             if known.is_none() && (!is_all || after.len() > CHUNK_BYTES_MAX) {
                 self.expected = successors(&chunk);
                 self.expected.reverse();
@@ -69,7 +69,7 @@ impl Chunker {
         }
     }
 
-    /// The expected chunk, if these bytes begin with it. The one after it must follow too, because a cut depends on the
+    /// The expected chunk, if these bytes begin with it. The one after it must follow too, because its end depends on the
     /// byte behind it.
     fn take_expected(&mut self, bytes: &[u8]) -> Option<Chunk> {
         let (chunk, next) = (self.expected.pop()?, self.expected.last()?);
@@ -90,7 +90,7 @@ impl Chunker {
     }
 }
 
-/// The chunks and the hash of the first `size` bytes of a reader, cut where every node cuts them.
+/// The chunks and the hash of the first `size` bytes of a reader, split as every node splits them.
 ///
 /// # Errors
 /// When the reader fails or ends early.
@@ -109,10 +109,10 @@ pub fn list_chunks(mut reader: impl Read, size: u64) -> io::Result<(Vec<Chunk>, 
     Ok((chunker.chunks, chunker.hasher.finish()))
 }
 
-/// The bytes up to the first cut.
+/// The bytes of the first chunk.
 fn first_chunk(bytes: &[u8]) -> &[u8] {
-    let cutter = FastCDC::new(bytes, CHUNK_BYTES_MIN, CHUNK_BYTES_NORMAL, CHUNK_BYTES_MAX);
-    let (_, end) = cutter.cut(0, bytes.len());
+    let finder = FastCDC::new(bytes, CHUNK_BYTES_MIN, CHUNK_BYTES_NORMAL, CHUNK_BYTES_MAX);
+    let (_, end) = finder.cut(0, bytes.len());
     bytes.get(..end).unwrap_or(bytes)
 }
 
@@ -127,50 +127,50 @@ mod tests {
 
     use super::*;
     use crate::contents::PIECE_BYTES;
-    use crate::contents::chunks::tests::{cut, noise};
+    use crate::contents::chunks::tests::{noise, split};
 
-    /// Lists bytes with the help of another list. Returns how many chunks had to be cut.
-    fn cut_after(former: &[Chunk], bytes: &[u8]) -> usize {
-        let (mut chunker, mut cuts) = (Chunker::new(bytes.len().try_into().unwrap()), 0);
+    /// Lists bytes with the help of another list. Returns how many chunks had to be searched for.
+    fn searches_after(former: &[Chunk], bytes: &[u8]) -> usize {
+        let (mut chunker, mut searches) = (Chunker::new(bytes.len().try_into().unwrap()), 0);
         while chunker.rest() > 0 {
             let rest = &bytes[chunker.offset().try_into().unwrap()..];
             chunker.take(&rest[..rest.len().min(PIECE_BYTES)], |chunk| {
-                cuts += 1;
+                searches += 1;
                 former.iter().skip_while(|known| known.id != chunk.id).skip(1).copied().collect()
             });
         }
-        assert_eq!(chunker.chunks, cut(bytes, usize::MAX));
+        assert_eq!(chunker.chunks, split(bytes, usize::MAX));
         assert_eq!(chunker.content(), Some(ContentId::of(bytes)));
         assert_eq!(
             list_chunks(bytes, chunker.size).unwrap(),
             (chunker.chunks, ContentId::of(bytes))
         );
-        cuts
+        searches
     }
 
     #[test]
     fn only_the_chunks_around_an_edit_are_cut_and_named_anew() {
         let mut bytes = noise(1, 12 * PIECE_BYTES);
-        let former = cut(&bytes, usize::MAX);
+        let former = split(&bytes, usize::MAX);
         bytes.insert(5 * PIECE_BYTES, 7);
-        let cuts = cut_after(&former, &bytes);
-        assert!(former.len() > 120 && cuts <= 10, "{cuts} of {}", former.len());
+        let searches = searches_after(&former, &bytes);
+        assert!(former.len() > 120 && searches <= 10, "{searches} of {}", former.len());
     }
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(24))]
 
-        /// The edit is next to a cut, where it may move it.
+        /// The edit is next to the end of a chunk, which it may move.
         #[test]
         fn a_former_list_changes_no_cut(
             seed: u64, at in 1..6_usize, shift in -1..=1_isize, removed in 0..3_usize, added in 0..3_usize, ends: bool,
         ) {
             let mut bytes = noise(seed, 2 * PIECE_BYTES);
-            let former = cut(&bytes, usize::MAX);
+            let former = split(&bytes, usize::MAX);
             let start = usize::try_from(former[at].end()).unwrap().strict_add_signed(shift);
             let end = if ends { bytes.len() } else { start + removed };
             bytes.splice(start..end, noise(!seed, added));
-            cut_after(&former, &bytes);
+            searches_after(&former, &bytes);
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Chunks, and the pages of their lists. A content is cut where its bytes say so (`FastCDC`). An edit then changes only the chunks that it touches,
+//! Chunks, and the pages of their lists. A content is split where its bytes say so (`FastCDC`). An edit then changes only the chunks that it touches,
 //! even if it moves all later bytes.
 //!
-//! The cut points are protocol: a node that cuts elsewhere finds none of its chunks in the lists of the others.
+//! The ends of chunks are protocol: a node that splits elsewhere finds none of its chunks in the lists of the others.
 
 use std::ops::Range;
 use std::sync::LazyLock;
@@ -14,7 +14,7 @@ use crate::hasher::Hasher;
 
 /// The shortest chunk, but for the last one of a content.
 pub const CHUNK_BYTES_MIN: usize = 32 * 1024;
-/// The length from which on a cut is likely.
+/// The length from which on a chunk is likely to end.
 pub(super) const CHUNK_BYTES_NORMAL: usize = 64 * 1024;
 /// The longest chunk.
 pub const CHUNK_BYTES_MAX: usize = 256 * 1024;
@@ -42,11 +42,11 @@ pub struct Chunk {
     pub checksum: u32,
 }
 
-/// Every long run of zeros, such as a hole, is cut into this chunk.
+/// Every long run of zeros, such as a hole, is split into this chunk.
 static ZEROS: LazyLock<Chunk> = LazyLock::new(|| Chunk::of(0, &vec![0; CHUNK_BYTES_MAX]));
 
 impl Chunk {
-    /// The chunk of zeros, if these bytes begin with it. That is found far faster than a cut.
+    /// The chunk of zeros, if these bytes begin with it. That is found far faster than the end of any other.
     pub(super) fn of_zeros(offset: u64, bytes: &[u8]) -> Option<Self> {
         let (pages, _) = bytes.get(..CHUNK_BYTES_MAX)?.as_chunks::<4096>();
         pages.iter().all(|page| *page == [0; 4096]).then(|| Self { offset, ..*ZEROS })
@@ -182,7 +182,7 @@ pub(crate) mod tests {
         bytes
     }
 
-    pub(crate) fn cut(bytes: &[u8], read_bytes: usize) -> Vec<Chunk> {
+    pub(crate) fn split(bytes: &[u8], read_bytes: usize) -> Vec<Chunk> {
         let mut chunker = Chunker::new(bytes.len().try_into().unwrap());
         while chunker.rest() > 0 {
             let rest = &bytes[chunker.offset().try_into().unwrap()..];
@@ -195,7 +195,7 @@ pub(crate) mod tests {
     /// If this fails after an update of `fastcdc`, nodes of two versions share no chunks.
     #[test]
     fn the_cut_points_and_their_page_never_change() {
-        let chunks = cut(&[noise(1, 600_000), vec![0; 500_001]].concat(), PIECE_BYTES);
+        let chunks = split(&[noise(1, 600_000), vec![0; 500_001]].concat(), PIECE_BYTES);
         let lengths: Vec<u32> = chunks.iter().map(|chunk| chunk.len).collect();
         assert_eq!(lengths, [44_750, 219_962, 100_125, 69_513, 78_783, 262_144, 262_144, 62_580]);
         // `sha256sum` and `xxhsum -H3` of "abc" are ba7816bf8f01cfea... and 78af5f94892f3950.
@@ -223,8 +223,8 @@ pub(crate) mod tests {
             seed: u64, len in 1..2 * PIECE_BYTES, read_bytes in CHUNK_BYTES_MAX..PIECE_BYTES,
         ) {
             let bytes = noise(seed, len);
-            let chunks = cut(&bytes, read_bytes);
-            prop_assert_eq!(&chunks, &cut(&bytes, usize::MAX));
+            let chunks = split(&bytes, read_bytes);
+            prop_assert_eq!(&chunks, &split(&bytes, usize::MAX));
             prop_assert_eq!(decode_page(0, &encode_page(&chunks)), Some(chunks));
         }
     }

@@ -564,7 +564,7 @@ impl HistoryStore {
     pub(crate) fn secures(&self, content: ContentId, size: u64) -> bool {
         let _moves = lock(&self.moves);
         let stat = self.open_object(content).and_then(|file| file.stat().ok());
-        // A power cut may have left an object short.
+        // A power outage may have left an object short.
         stat.is_some_and(|stat| stat.size == size) || self.read_packed(content).is_some()
     }
 

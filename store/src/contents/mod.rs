@@ -21,7 +21,7 @@
 //!
 //! The modules, beginning with those that do no I/O:
 //!
-//! - [`message`], [`envelope`]: the messages between peers. [`chunks`], `chunker`: where contents are cut.
+//! - [`message`], [`envelope`]: the messages between peers. [`chunks`], `chunker`: where contents are split.
 //! - [`machine`]: the protocol, with offers, pulls, fetches, windows and retries. No I/O, no clock.
 //! - [`staging`], [`history`]: the daemon's own files. `live_file`: the files of the user. [`chunk_index`]: which of them
 //!   has a chunk.
@@ -301,8 +301,8 @@ pub enum ContentCommand {
     /// Read the files that hold a content. [`ContentEvent::Corrupt`] or [`ContentEvent::Rotten`] follows for those
     /// that have other bytes.
     Verify(ContentId),
-    /// The same for the old versions that a power cut may have damaged. It was noticed at this time.
-    VerifyAfterCut(Time),
+    /// The same for the old versions that a power outage may have damaged. It was noticed at this time.
+    VerifyAfterOutage(Time),
     /// The same for the copies of current files in the history, on which the snapshot at this index will rely.
     VerifyCopies(Index),
     /// Read one file. Answered by [`ContentEvent::Sound`] or [`ContentEvent::Rotten`], unless the file is changing.
@@ -393,8 +393,8 @@ pub enum ContentEvent {
     Over(EndedOffer),
     /// A history object did not hash to its name and was removed.
     Corrupt(ContentId),
-    /// [`ContentCommand::VerifyAfterCut`] is done.
-    VerifiedAfterCut,
+    /// [`ContentCommand::VerifyAfterOutage`] is done.
+    VerifiedAfterOutage,
     /// [`ContentCommand::VerifyCopies`] is done.
     VerifiedCopies(Index),
     /// The disk cannot read a history object. It is still there, since the error may pass.

@@ -53,7 +53,7 @@ pub struct Recovered {
 pub enum Integrity {
     /// They do.
     Intact,
-    /// They do not. A power cut damaged the file before it was synced, or it is a user's file that was exchanged into
+    /// They do not. A power outage damaged the file before it was synced, or it is a user's file that was exchanged into
     /// this place. It is renamed to its own hash, never removed.
     Foreign,
 }
@@ -295,7 +295,7 @@ impl Partial {
         self.size
     }
 
-    /// Whether it had other bytes before. Then a power cut could leave a mixture that looks like an edit.
+    /// Whether it had other bytes before. Then a power outage could leave a mixture that looks like an edit.
     pub(crate) fn is_patched(&self) -> bool {
         self.patched_in.is_some()
     }

@@ -43,7 +43,7 @@ pub(super) enum Halt {
     Replaying,
     /// It is not known yet whether there are [`Self::ExistingFiles`].
     ComparingFiles,
-    /// The last run ended by a power cut, and the folder is not scanned. The rows may be older or newer than the disk.
+    /// The last run ended by a power outage, and the folder is not scanned. The rows may be older or newer than the disk.
     Recovering,
     /// The folder is new to this node and not scanned. Equal files in it need not be fetched.
     AdoptionScan,

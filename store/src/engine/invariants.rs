@@ -1,4 +1,4 @@
-//! What must hold after every turn. The engine's tests and the simulated folder check it.
+//! What must hold after every pass. The engine's tests and the simulated folder check it.
 
 use std::collections::BTreeSet;
 
@@ -25,8 +25,8 @@ use crate::why::Reason;
 /// With more pending items or rows than this, they are not checked: that would take quadratic time.
 const CHECKED_MAX: usize = 64;
 
-/// Checks the records of pending work after each turn of one engine, and that `status`, `why` and `flush` agree about
-/// each of them. It does not touch the disk. Most turns change little, so it remembers what it has checked.
+/// Checks the records of pending work after each pass of one engine, and that `status`, `why` and `flush` agree about
+/// each of them. It does not touch the disk. Most passes change little, so it remembers what it has checked.
 #[derive(Debug, Default)]
 pub struct InvariantCheck {
     inputs: Option<Inputs>,

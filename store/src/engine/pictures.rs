@@ -55,7 +55,7 @@ impl Engine {
     /// adopted, these are all rows, because `settle` decides about such files.
     fn rows_to_settle(&mut self) -> Result<Vec<LocalId>, Fatal> {
         let mut census = Census::new(self.disk.owners.rule, self.me);
-        let is_doubtful = self.lifecycle.cut.is_some() || !self.lifecycle.suspects.is_empty();
+        let is_doubtful = self.lifecycle.outage.is_some() || !self.lifecycle.suspects.is_empty();
         if is_doubtful || self.inbound.incoming.has_doubts() || self.lifecycle.adoption.is_some() {
             let rows = self.tables()?.ids()?;
             if self.disk.owners.lacks_census() {

@@ -21,9 +21,9 @@ use crate::name::RelPath;
 use crate::observation::{Hint, Observation, Question, Seen, Sighting};
 
 /// Events of one channel that are taken before those of the others.
-const EVENTS_PER_TURN: usize = 64;
+const EVENTS_PER_PASS: usize = 64;
 /// Files that entries may place, move or remove before clients and edits of this node get their turn.
-const TRIED_PER_TURN: u64 = 128;
+const TRIED_PER_PASS: u64 = 128;
 /// Rows that may wait for a proposal before sightings have to wait with the watcher.
 const OUTBOX_MAX: usize = 16 * 1024;
 /// Rows that are taken in while a proposal is in flight or has to wait. The cache of rows holds them.
@@ -69,7 +69,7 @@ impl Engine {
             if self.is_stalled() && !self.has_readers_to_serve() {
                 Self::rest(channels);
             } else if !(taken || self.has_work() || deliveries.has_rest()) {
-                // The engine's clock stands at the beginning of the turn.
+                // The engine's clock stands at the beginning of the pass.
                 let sleep =
                     self.longest_sleep().saturating_sub(start.elapsed().saturating_sub(now));
                 match self.wait(channels, sleep) {
@@ -83,7 +83,7 @@ impl Engine {
         }
     }
 
-    /// Whether the next turn has work even without an event.
+    /// Whether the next pass has work even without an event.
     pub(super) fn has_work(&self) -> bool {
         let has_to_place = !self.inbound.unplaced.is_empty() && self.may(Activity::Place);
         has_to_place
@@ -111,7 +111,7 @@ impl Engine {
         self.disk.owners.accounts.set_time(self.clock.now_ms);
     }
 
-    /// Takes one event. [`Self::turn`] does the work that follows from it.
+    /// Takes one event. [`Self::pass`] does the work that follows from it.
     ///
     /// # Errors
     /// As [`Self::run`].
@@ -132,18 +132,18 @@ impl Engine {
     ///
     /// # Errors
     /// As [`Self::run`].
-    pub fn turn(&mut self) -> Result<(), Fatal> {
+    pub fn pass(&mut self) -> Result<(), Fatal> {
         self.turn_sending(|_| Ok(()))
     }
 
-    /// A turn that calls `send` before the background work, so that an edit does not wait for a commit of the index.
+    /// A pass that calls `send` before the background work, so that an edit does not wait for a commit of the index.
     fn turn_sending(
         &mut self,
         send: impl FnOnce(&mut Self) -> Result<(), Fatal>,
     ) -> Result<(), Fatal> {
         let is_full = self.has_to_stall();
-        self.ending_turn()?;
-        self.readers_turn()?;
+        self.ending_pass()?;
+        self.readers_pass()?;
         self.end_database_writes(Duration::ZERO)?;
         self.cuts_pass()?;
         if is_full {
@@ -151,11 +151,11 @@ impl Engine {
             self.refuse_writes_without_space();
             self.give_up_reads(&Answer::NoSpace);
             self.give_up_flushes(&Answer::NoSpace);
-            self.rejections_turn()?;
+            self.rejections_pass()?;
             self.answer_change_polls();
-            self.waits_turn()?;
-            self.path_reports_turn();
-            self.peer_status_turn()?;
+            self.waits_pass()?;
+            self.path_reports_pass();
+            self.peer_status_pass()?;
             // Only a full disk is waited for. Other errors of the disk end the node.
             return self.flush_journal();
         }
@@ -175,26 +175,26 @@ impl Engine {
         self.focus_watcher();
         self.flush_journal()?;
         send(self)?;
-        self.owners_turn()?;
+        self.owners_pass()?;
         self.tick()?;
         self.bring_ignored_home()?;
         self.send_pages()?;
         self.fill_drafts()?;
-        self.restores_turn()?;
+        self.restores_pass()?;
         self.copy_last_versions()?;
-        self.folder_check_turn()?;
+        self.folder_check_pass()?;
         self.answer_change_polls();
         self.save_carried();
         self.flush_journal()?;
         self.report_progress()?;
-        self.rejections_turn()?;
-        self.flushes_turn()?;
-        self.path_reports_turn();
-        self.peer_status_turn()?;
-        self.directory_times_turn()?;
+        self.rejections_pass()?;
+        self.flushes_pass()?;
+        self.path_reports_pass();
+        self.peer_status_pass()?;
+        self.directory_times_pass()?;
         self.lags_pass()?;
-        self.pending.end_turn();
-        self.waits_turn()
+        self.pending.end_pass();
+        self.waits_pass()
     }
 
     /// The messages since the last call. They must not be sent before the notes about them are in the journal: see
@@ -208,11 +208,11 @@ impl Engine {
         channels: &Channels,
         deliveries: &mut Deliveries,
     ) -> Result<bool, Fatal> {
-        // An event that waits for space must not be overtaken, so only the next turn ends a rest.
+        // An event that waits for space must not be overtaken, so only the next pass ends a rest.
         let (mut taken, rested) = (false, self.is_stalled());
         // While the disk is full, only clients are served. The log keeps its entries until there is space.
-        let tried_max = self.inbound.tried_count() + TRIED_PER_TURN;
-        for _ in 0..EVENTS_PER_TURN {
+        let tried_max = self.inbound.tried_count() + TRIED_PER_PASS;
+        for _ in 0..EVENTS_PER_PASS {
             let has_had_turn = self.inbound.tried_count() >= tried_max || self.has_backlog();
             if rested || self.has_to_stall() || has_had_turn {
                 break;
@@ -226,7 +226,7 @@ impl Engine {
         macro_rules! take {
             ($receiver:expr, $wrap:expr) => {
                 // All at once: a sender that waits for room is woken once, not for each.
-                for item in $receiver.try_iter().take(EVENTS_PER_TURN).collect::<Vec<_>>() {
+                for item in $receiver.try_iter().take(EVENTS_PER_PASS).collect::<Vec<_>>() {
                     taken = true;
                     self.event($wrap(item))?;
                 }
@@ -234,7 +234,7 @@ impl Engine {
         }
         take!(channels.requests, Event::Request);
         if rested || self.is_stalled() {
-            for (from, bytes) in channels.peers.try_iter().take(EVENTS_PER_TURN) {
+            for (from, bytes) in channels.peers.try_iter().take(EVENTS_PER_PASS) {
                 self.peer_question(from, &bytes)?;
             }
             return Ok(taken);
@@ -363,7 +363,7 @@ impl Engine {
             self.peer_unreachable(peer);
         }
         // Requests for the status of unreachable nodes need not wait.
-        self.peer_status_turn()
+        self.peer_status_pass()
     }
 
     fn delivery(&mut self, delivery: Delivery) -> Result<(), Fatal> {

@@ -21,7 +21,7 @@ pub(super) struct Standstill {
 }
 
 impl Standstill {
-    /// Counts a turn that has changed nothing.
+    /// Counts a pass that has changed nothing.
     pub(super) fn check(&mut self, engine: &Engine) -> Result<(), String> {
         let is_working =
             engine.gates().halts().next().is_none() && engine.outbound.in_flight.is_none();

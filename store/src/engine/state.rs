@@ -83,7 +83,7 @@ impl Engine {
 
     /// Whether no work is pending for a row that the log has.
     pub(super) fn is_settled(&self, id: LocalId) -> bool {
-        // During the scan after a power cut, the suspect rows are pending themselves.
+        // During the scan after a power outage, the suspect rows are pending themselves.
         (self.lifecycle.suspects.is_empty() || self.is_recovering())
             && !self.pending.is_unsettled(id)
     }

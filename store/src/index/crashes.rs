@@ -126,7 +126,7 @@ impl Expected {
     }
 }
 
-/// checklist 77, fault 3: after a kill at any write, or a power cut that lost any part of what was not synced, the
+/// checklist 77, fault 3: after a kill at any write, or a power outage that lost any part of what was not synced, the
 /// whole old state or the whole new one is there, and so are the rows about the disk.
 #[test]
 fn a_crash_at_any_write_leaves_the_old_state_or_the_new() {

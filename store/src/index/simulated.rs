@@ -1,4 +1,4 @@
-//! The index in a file of a simulated volume, where kills and power cuts affect it like any other file.
+//! The index in a file of a simulated volume, where kills and power outages affect it like any other file.
 
 use redb::Database;
 

@@ -1,8 +1,8 @@
 //! The placed journal: the rows that changed since the index was last made durable.
 //!
 //! The index is durable only at checkpoints, so a kill loses its newer rows. They are replayed from this append-only
-//! file. Each batch is one write, and the file is never synced, since the page cache outlives the process. (A power cut
-//! is detected elsewhere: see `engine/lifecycle/cut_recovery.rs`.)
+//! file. Each batch is one write, and the file is never synced, since the page cache outlives the process. (A power outage
+//! is detected elsewhere: see `engine/lifecycle/outage_recovery.rs`.)
 //!
 //! Before a file is placed in the folder, its future row is noted as an *intent*; the row itself follows. One thread
 //! places one file at a time, so any later record means that the intent is over, done or not. Only an intent at the

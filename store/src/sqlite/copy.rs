@@ -185,7 +185,7 @@ impl DatabaseCopy {
 
     /// The version, which stands for the database. That is opened anew, so that it has no locks.
     ///
-    /// The database is synced first, since its program may not do that. Otherwise a power cut could set it back behind
+    /// The database is synced first, since its program may not do that. Otherwise a power outage could set it back behind
     /// the copy, and that state would be replicated as its next version.
     pub(crate) fn into_version(self) -> Result<LiveFile, CopyFailure> {
         let Beginning { stat, header, is_in_place, .. } = self.beginning.ok_or(CHANGED)?;

@@ -14,7 +14,7 @@ pub enum SeriesEnd {
     /// There was a pause, a client asked for a flush, or only the first deletion waits.
     Complete,
     /// They have waited as long as they may, and more may follow.
-    Cut,
+    Overdue,
 }
 
 /// The latest series of a node.
@@ -72,7 +72,7 @@ impl Series {
         if self.is_flushed || self.is_new && waiting == 1 || is_over {
             Some(SeriesEnd::Complete)
         } else {
-            (self.waited_ms(now_ms) >= WAIT_MS_MAX).then_some(SeriesEnd::Cut)
+            (self.waited_ms(now_ms) >= WAIT_MS_MAX).then_some(SeriesEnd::Overdue)
         }
     }
 

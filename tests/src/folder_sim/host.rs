@@ -338,7 +338,7 @@ impl Host {
     pub(super) fn tell_unreachable(&mut self, now_us: u64, peer: NodeId) -> Result<(), String> {
         self.with(now_us, |up| {
             up.engine.peer_unreachable(peer);
-            up.engine.turn()
+            up.engine.pass()
         })
     }
 
@@ -377,12 +377,12 @@ impl Host {
                 Event::Peer(from, bytes) => up.engine.peer_question(from, &bytes)?,
                 _ => up.held_back.push_back(event),
             }
-            up.turn()
+            up.make_pass()
         })
     }
 
     pub(super) fn turn(&mut self, now_us: u64) -> Result<(), String> {
-        self.with(now_us, Up::turn)
+        self.with(now_us, Up::make_pass)
     }
 
     /// Gives it the next entry of the log; whether there was one.
@@ -535,13 +535,13 @@ fn in_short(sighting: &Sighting) -> String {
 }
 
 impl Up {
-    fn turn(&mut self) -> Result<(), Fatal> {
-        self.engine.turn()?;
+    fn make_pass(&mut self) -> Result<(), Fatal> {
+        self.engine.pass()?;
         while !self.engine.is_stalled()
             && let Some(event) = self.held_back.pop_front()
         {
             self.engine.event(event)?;
-            self.engine.turn()?;
+            self.engine.pass()?;
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! What a power cut leaves of the history. An object comes by a rename, and is synced only on request.
+//! What a power outage leaves of the history. An object comes by a rename, and is synced only on request.
 
 use super::{HistoryStore, names};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
@@ -48,7 +48,7 @@ impl HistoryStore {
         }
     }
 
-    /// The objects that may not have been on the disk at a power cut, which was noticed at this time.
+    /// The objects that may not have been on the disk at a power outage, which was noticed at this time.
     ///
     /// # Errors
     /// When the history cannot be listed.
@@ -96,7 +96,7 @@ impl HistoryStore {
         match from.file(name) {
             Found::Present(file) => file.sync_data().map_err(|error| self.failure(&error))?,
             Found::Absent => {}
-            // A durable object must not give way to bytes that a power cut can take.
+            // A durable object must not give way to bytes that a power outage can take.
             Found::Unknown(_) => from.sync_file_system()?,
         }
         let absent = || FolderError::Absent(self.dir.path().clone());

@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// A power cut or a bad disk may leave any bytes after or in place of the records.
+        /// A power outage or a bad disk may leave any bytes after or in place of the records.
         #[test]
         fn a_damaged_pack_yields_only_what_was_written(
             contents in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..50), 0..10),

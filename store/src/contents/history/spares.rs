@@ -48,7 +48,7 @@ impl HistoryStore {
             let may_go = !is_recent && dir.is_unshared(object) && is_free();
             if may_go {
                 dir.rename_no_replace(object, to, name)?;
-                // Else a power cut could leave other bytes under this hash.
+                // Else a power outage could leave other bytes under this hash.
                 dir.sync().inspect_err(|_| drop(to.unlink(name)))?;
             }
             Ok(may_go)

@@ -170,7 +170,7 @@ impl Machine {
             | ContentCommand::DropRemnants
             | ContentCommand::WithoutReaders(_)
             | ContentCommand::Check(_)
-            | ContentCommand::VerifyAfterCut(_)
+            | ContentCommand::VerifyAfterOutage(_)
             | ContentCommand::VerifyCopies(_)
             | ContentCommand::Stop => {}
         }

@@ -208,7 +208,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::contents::chunks::tests::{cut, noise};
+    use crate::contents::chunks::tests::{noise, split};
     use crate::contents::machine::PullKey;
     use crate::contents::{PIECE_BYTES, Ticket};
     use crate::folder::Folder;
@@ -223,7 +223,7 @@ mod tests {
         let (folder, size) = (Folder::open(home.path()).unwrap(), data.len().try_into().unwrap());
         let partial = Partial::create(folder.root(), PullKey::Own(Ticket(1)), size).unwrap();
         let mut assembly = Assembly::new(partial, ChunkSearch::default());
-        assembly.chunks = cut(data, usize::MAX);
+        assembly.chunks = split(data, usize::MAX);
         let before = read_bytes();
         for at in order {
             let Some(piece) = data.chunks(piece_bytes).nth(at) else { continue };

@@ -12,14 +12,14 @@ use crate::contents::live_file::{ReadError, slice_of};
 use crate::contents::message::{PageForm, Source};
 use crate::contents::page_cache::ReadPass;
 
-/// A file that is being cut and hashed.
+/// A file that is being split and hashed.
 #[derive(Debug)]
 pub(super) struct ChunkReader {
     pub(super) file: ContentFile,
     pub(super) chunker: Chunker,
     /// `None` if peers or a search are about to read the file too.
     pass: Option<ReadPass>,
-    /// The end of the last piece, which the chunker has left because its cut may depend on later bytes.
+    /// The end of the last piece, which the chunker has left because the end of its chunk may depend on later bytes.
     uncut: Vec<u8>,
 }
 

@@ -325,7 +325,7 @@ impl ContentWorker {
                 Ok(ContentCommand::DropRemnants) => {
                     self.remnants.expire(&self.parts.staging, Duration::MAX);
                 }
-                Ok(ContentCommand::VerifyAfterCut(noticed)) => self.verify_after_cut(noticed),
+                Ok(ContentCommand::VerifyAfterOutage(noticed)) => self.verify_after_cut(noticed),
                 Ok(ContentCommand::VerifyCopies(index)) => self.verify_copies(index),
                 Ok(ContentCommand::Check(file)) => self.check(file),
                 Ok(

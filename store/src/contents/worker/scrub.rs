@@ -39,7 +39,7 @@ impl ContentWorker {
         }
     }
 
-    /// Reads the old versions that may not have been on the disk at a power cut.
+    /// Reads the old versions that may not have been on the disk at a power outage.
     pub(super) fn verify_after_cut(&mut self, noticed: Time) {
         self.scrubber.after_cut = Some(pass_over(self.parts.history.at_risk_in_cut(noticed).ok()));
     }
@@ -87,7 +87,7 @@ impl ContentWorker {
         } else if let Some(mut pass) = self.scrubber.after_cut.take() {
             self.scrubber.after_cut = self.step_pass(&mut pass).then_some(pass);
             if self.scrubber.after_cut.is_none() {
-                self.notify(ContentEvent::VerifiedAfterCut);
+                self.notify(ContentEvent::VerifiedAfterOutage);
             }
         } else if let Some((snapshot, mut pass)) = self.scrubber.copies.take() {
             self.scrubber.copies = self.step_pass(&mut pass).then_some((snapshot, pass));

@@ -75,7 +75,7 @@ impl ContentWorker {
             {
                 continue;
             }
-            // A power cut must not bring the file back into the folder once its bytes are changed.
+            // A power outage must not bring the file back into the folder once its bytes are changed.
             let parent = path.split().and_then(|(parent, _)| folder.dir(&parent).ok());
             let has_left = parent.iter().chain([staging]).all(|dir| dir.sync().is_ok());
             let open = || {

@@ -58,13 +58,13 @@ impl Engine {
     }
 
     /// Does one step for one reader.
-    pub(in crate::engine) fn readers_turn(&mut self) -> Result<(), Fatal> {
+    pub(in crate::engine) fn readers_pass(&mut self) -> Result<(), Fatal> {
         let next = self.clients.content_reads.ranges().position(|range| self.can_read(range));
         let reader = next.and_then(|at| self.clients.content_reads.take_reader(at));
         reader.map_or(Ok(()), |reader| self.serve_reader(reader))
     }
 
-    /// Whether [`Self::readers_turn`] has work.
+    /// Whether [`Self::readers_pass`] has work.
     pub(in crate::engine) fn has_readers_to_serve(&self) -> bool {
         self.clients.content_reads.ranges().any(|range| self.can_read(range))
     }

@@ -2,7 +2,7 @@
 //!
 //! A draft has a temporary name, so the next start removes it. The log does not know it until a transaction
 //! takes it, which ends the draft. A draft that begins with a version [reads](super::version_reads) it like any client, one
-//! piece a turn. Where the file system can, it first shares the blocks of a file, and then writes only what differs.
+//! piece a pass. Where the file system can, it first shares the blocks of a file, and then writes only what differs.
 
 use pickbox_raft::core::ids::Index as LogIndex;
 

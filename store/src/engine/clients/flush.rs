@@ -64,7 +64,7 @@ impl Engine {
         }
     }
 
-    /// Asks the watcher on behalf of all flushes that arrived in this turn.
+    /// Asks the watcher on behalf of all flushes that arrived in this pass.
     fn ask_for_flushes(&mut self) {
         if self.misses_rules() {
             // Paths that the missing rules may ignore are left alone meanwhile, so the log may lack them.
@@ -266,7 +266,7 @@ impl Engine {
     }
 
     /// Answers the flushes that are complete, and asks the watcher on behalf of new ones.
-    pub(in crate::engine) fn flushes_turn(&mut self) -> Result<(), Fatal> {
+    pub(in crate::engine) fn flushes_pass(&mut self) -> Result<(), Fatal> {
         for mut landing in std::mem::take(&mut self.clients.barriers.flushes.landing) {
             if self.misses_rules() {
                 // Its items may count as ignored now, although they are not in the log.

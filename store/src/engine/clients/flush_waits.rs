@@ -170,7 +170,7 @@ impl Flushes {
         self.asked.extract_if(.., |asked| asked.id == id).next()
     }
 
-    /// Lets flushes wait for the next question, which a later turn or tick puts.
+    /// Lets flushes wait for the next question, which a later pass or tick puts.
     pub(super) fn ask_again(&mut self, flushes: Vec<FlushRequest>) {
         self.waiting.extend(flushes);
     }

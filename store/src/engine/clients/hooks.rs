@@ -72,7 +72,7 @@ impl Engine {
     pub(super) fn save_hooks(&mut self) {
         let Some(hooks) = self.clients.hooks.unsaved() else { return };
         let stored = (hooks, self.clients.hooks.removed());
-        let save = |dir| state_file::save(&dir, HOOKS_FILE, &stored, Survives::PowerCut);
+        let save = |dir| state_file::save(&dir, HOOKS_FILE, &stored, Survives::Outage);
         match self.disk.state.dir().map_err(Into::into).and_then(save) {
             Ok(()) => self.clients.hooks.mark_saved(),
             Err(error) => {

@@ -1,8 +1,8 @@
 //! The clocks by which the leader ends locks.
 //!
 //! A holder counts the time of its lock from when it sent the last renewal, so a clock must not start before that. The
-//! engine's time stands at the beginning of a turn, and a long turn can apply a renewal that was sent later. So a clock
-//! starts with the next turn.
+//! engine's time stands at the beginning of a pass, and a long pass can apply a renewal that was sent later. So a clock
+//! starts with the next pass.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ const AGAIN_MS: u64 = 2_000;
 pub(in crate::engine) struct LockClocks {
     /// The last renewal, and the time at which the lock expires.
     running: BTreeMap<Index, (Index, u64)>,
-    /// The last renewal and the lock's time, until the next turn.
+    /// The last renewal and the lock's time, until the next pass.
     starting: BTreeMap<Index, (Index, u64)>,
 }
 
@@ -29,7 +29,7 @@ impl LockClocks {
         self.running.values().map(|(_, due_ms)| *due_ms).min()
     }
 
-    /// Whether a clock waits for the next turn.
+    /// Whether a clock waits for the next pass.
     pub(super) fn is_starting(&self) -> bool {
         !self.starting.is_empty()
     }
@@ -55,7 +55,7 @@ impl LockClocks {
         }
     }
 
-    /// Gives a clock that waits for the next turn at least so much time.
+    /// Gives a clock that waits for the next pass at least so much time.
     pub(super) fn prolong(&mut self, token: Index, least_ms: u64) {
         if let Some((_, ttl_ms)) = self.starting.get_mut(&token) {
             *ttl_ms = least_ms.max(*ttl_ms);

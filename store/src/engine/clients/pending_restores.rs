@@ -117,7 +117,7 @@ impl PendingRestore {
         self.filling == 0 && self.next >= self.contents.len()
     }
 
-    /// Whether the next turn gathers more, without an event.
+    /// Whether the next pass gathers more, without an event.
     pub(super) fn has_to_gather(&self) -> bool {
         let may_begin = self.filling < FILLING_MAX && self.next < self.contents.len();
         may_begin || !self.drafts.1.is_empty()

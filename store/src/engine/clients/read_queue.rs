@@ -8,8 +8,8 @@ use crate::engine::ports::{Answer, Request};
 pub(in crate::engine) const READS_MAX: usize = 1_024;
 /// Longest wait of a read, including the time that this node takes to apply.
 pub(in crate::engine) const READ_MS: u64 = 10_000;
-/// Reads answered in one turn. More would delay edits and other clients.
-const ANSWERED_PER_TURN: usize = 128;
+/// Reads answered in one pass. More would delay edits and other clients.
+const ANSWERED_PER_PASS: usize = 128;
 /// Questions to the log before a read is refused.
 const TRIES_MAX: u32 = 2;
 
@@ -84,18 +84,18 @@ impl ReadQueue {
         }
     }
 
-    /// Takes reads for one turn whose index is applied, in the order of their confirmation.
+    /// Takes reads for one pass whose index is applied, in the order of their confirmation.
     pub(super) fn take_ready(&mut self, applied: LogIndex) -> Vec<QueuedRead> {
         let mut ready = Vec::new();
         for (_, reads) in self.applying.iter_mut().filter(|(at, _)| *at <= applied) {
-            let room = ANSWERED_PER_TURN - ready.len();
+            let room = ANSWERED_PER_PASS - ready.len();
             ready.extend(reads.drain(..room.min(reads.len())));
         }
         self.applying.retain(|(_, reads)| !reads.is_empty());
         ready
     }
 
-    /// Whether the next turn answers some.
+    /// Whether the next pass answers some.
     pub(super) fn has_ready(&self, applied: LogIndex) -> bool {
         self.applying.iter().any(|(index, _)| *index <= applied)
     }

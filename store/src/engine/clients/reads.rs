@@ -49,7 +49,7 @@ impl Engine {
         *index <= self.index.position().index
     }
 
-    /// Asks the log on behalf of all reads that arrived in this turn.
+    /// Asks the log on behalf of all reads that arrived in this pass.
     pub(in crate::engine) fn ask_for_reads(&mut self) {
         if let Some(id) = self.clients.reads.next_question() {
             self.out.push_back(Outgoing::Log(Command::Read(id)));
@@ -84,7 +84,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Whether the next turn answers reads, without an event.
+    /// Whether the next pass answers reads, without an event.
     pub(in crate::engine) fn has_reads_to_answer(&self) -> bool {
         self.clients.reads.has_ready(self.index.position().index)
     }

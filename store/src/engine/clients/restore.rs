@@ -31,8 +31,8 @@ use crate::restoring::FileData;
 
 /// Transactions that may wait for versions.
 const RETURNING_MAX: usize = 16;
-/// Versions begun in one turn, some 50 us each.
-const BEGUN_PER_TURN: usize = 64;
+/// Versions begun in one pass, some 50 us each.
+const BEGUN_PER_PASS: usize = 64;
 
 impl Engine {
     /// Accepts a transaction that names versions, and begins to gather them.
@@ -130,7 +130,7 @@ impl Engine {
     }
 
     /// Gathers more versions, and proposes the transactions that are complete.
-    pub(in crate::engine) fn restores_turn(&mut self) -> Result<(), Fatal> {
+    pub(in crate::engine) fn restores_pass(&mut self) -> Result<(), Fatal> {
         for mut restore in std::mem::take(&mut self.clients.drafts.returning) {
             if let Err(answer) = self.gather(&mut restore)? {
                 self.end_restore(restore, answer);
@@ -150,7 +150,7 @@ impl Engine {
             || !self.clients.drafts.ahead.iter().any(PendingTransaction::has_several)
     }
 
-    /// Whether the next turn advances a restore, without an event.
+    /// Whether the next pass advances a restore, without an event.
     pub(in crate::engine) fn has_restore_work(&self) -> bool {
         let is_ready = |one: &PendingRestore| one.is_whole() && self.may_propose(one);
         self.clients.drafts.returning.iter().any(|one| one.has_to_gather() || is_ready(one))
@@ -163,7 +163,7 @@ impl Engine {
                 return Ok(Err(answer));
             }
         }
-        for _ in 0..BEGUN_PER_TURN {
+        for _ in 0..BEGUN_PER_PASS {
             if restore.filling >= FILLING_MAX || restore.next >= restore.contents.len() {
                 break;
             }

@@ -51,7 +51,7 @@ pub(in crate::engine) enum Shown {
     Blocked(Option<FileId>),
 }
 
-/// How much of the log the whole folder shows. It is worked out once for all waits of a turn.
+/// How much of the log the whole folder shows. It is worked out once for all waits of a pass.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::engine) struct FolderProgress {
     /// All entries up to this one are placed.

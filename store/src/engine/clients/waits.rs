@@ -51,7 +51,7 @@ impl Engine {
     }
 
     /// Answers the waits that are over.
-    pub(in crate::engine) fn waits_turn(&mut self) -> Result<(), Fatal> {
+    pub(in crate::engine) fn waits_pass(&mut self) -> Result<(), Fatal> {
         if !self.is_folder_awaited() {
             return Ok(());
         }
@@ -131,7 +131,7 @@ impl Engine {
         }
         self.outbound.pace.heard(peer, None);
         self.clients.barriers.path_reports.skip_peer(peer);
-        self.path_reports_turn();
+        self.path_reports_pass();
         self.clients.barriers.decisions.give_up(|sent| sent.holder == peer);
         self.cluster.peer_statuses.skip_peer(peer);
         self.follow_until(Some(peer));

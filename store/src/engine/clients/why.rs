@@ -67,7 +67,7 @@ impl Engine {
     }
 
     /// Sends the reports that wait for no other node any more.
-    pub(in crate::engine) fn path_reports_turn(&mut self) {
+    pub(in crate::engine) fn path_reports_pass(&mut self) {
         self.clients.barriers.path_reports.answer_complete(self.clock.now_ms);
     }
 

@@ -29,7 +29,7 @@ impl Engine {
     }
 
     /// Answers the waiting clients when the other nodes have answered or are late.
-    pub(in crate::engine) fn peer_status_turn(&mut self) -> Result<(), Fatal> {
+    pub(in crate::engine) fn peer_status_pass(&mut self) -> Result<(), Fatal> {
         if self.cluster.peer_statuses.is_complete(self.clock.now_ms) {
             return self.answer_status_requests();
         }

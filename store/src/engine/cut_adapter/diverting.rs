@@ -25,7 +25,7 @@ use crate::services::{ServiceAction, TurnReport};
 
 /// A file that cannot be placed for so long was changed by the service too, whose version stays.
 const PLACING_MS: u64 = 3_000;
-/// `fdatasync` does not store times. So after a power cut, the files that were changed so shortly before it are read again.
+/// `fdatasync` does not store times. So after a power outage, the files that were changed so shortly before it are read again.
 const BUSY_SECS: i64 = 3_600;
 
 fn turns_cuts_on(op: &Op) -> bool {
@@ -122,9 +122,9 @@ impl Engine {
 
     fn divert_walk(&mut self, directory: &RelPath, looks: Vec<(Name, Stat)>) -> Result<(), Fatal> {
         let parent = self.resolve_local(directory)?;
-        let power_cut = self.lifecycle.cut.as_ref().and(self.lifecycle.racy.since);
+        let outage = self.lifecycle.outage.as_ref().and(self.lifecycle.racy.since);
         let was_busy = |seen: &Seen| {
-            power_cut.is_some_and(|it| it.secs.saturating_sub(seen.stat.mtime.secs) < BUSY_SECS)
+            outage.is_some_and(|it| it.secs.saturating_sub(seen.stat.mtime.secs) < BUSY_SECS)
         };
         for (name, stat) in looks {
             let row = parent.map_or(Ok(None), |parent| self.row_at(parent, &name))?;

@@ -41,7 +41,7 @@ impl CutView for Engine {
                 self.has_scanned() && self.may(Activity::Flush) && !self.misses_rules()
             }
             Condition::Adopting => self.lifecycle.adoption.is_some(),
-            Condition::AfterPowerLoss => self.lifecycle.cut.is_some(),
+            Condition::AfterOutage => self.lifecycle.outage.is_some(),
             Condition::ShortOfSpace => self.waits_for_space(),
             Condition::HasReflinks => self.disk.history.has_reflinks(),
             Condition::Proposing => self.outbound.in_flight.is_some(),

@@ -115,11 +115,11 @@ impl Step<'_> {
         mut cut: SealedCut,
     ) -> Result<(), Fatal> {
         self.weigh_cut(&mut cut)?;
-        if self.view.holds(Condition::AfterPowerLoss)
+        if self.view.holds(Condition::AfterOutage)
             && service.pace.status().count == 0
             && cut.companions.is_empty()
         {
-            // A power loss may have damaged what the service had not synced.
+            // A power outage may have damaged what the service had not synced.
             cut.companions.push(Op::Snapshot(SnapshotChange::KeepCuts));
         }
         service.enter(Phase::Sending);

@@ -26,8 +26,8 @@ pub(in crate::engine) enum Condition<'a> {
     MaySend,
     /// It compares the files that the folder had when it joined.
     Adopting,
-    /// This run began after a power loss.
-    AfterPowerLoss,
+    /// This run began after a power outage.
+    AfterOutage,
     ShortOfSpace,
     HasReflinks,
     /// A proposal of it is in flight.

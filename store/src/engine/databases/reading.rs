@@ -302,7 +302,7 @@ impl Engine {
         author_of_base(row) == Some(self.me)
     }
 
-    /// Whether a row is a database that programs of this host write. SQLite itself recovers it after a power cut, and
+    /// Whether a row is a database that programs of this host write. SQLite itself recovers it after a power outage, and
     /// it may have commits that the log lacks.
     pub(in crate::engine) fn is_own_database(&mut self, row: &Placed) -> bool {
         self.is_based_on_own(row) && self.open_database(row).may_exist()

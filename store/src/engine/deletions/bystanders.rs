@@ -48,7 +48,7 @@ impl Engine {
         });
         let mut passing: BTreeSet<_> = passing.into_iter().map(|it| it.row).collect();
         // While the series goes on, each directory may be the next to be emptied.
-        if end == SeriesEnd::Cut {
+        if end == SeriesEnd::Overdue {
             return Ok(passing);
         }
         let mut directories = BTreeMap::<_, DirectoryLosses>::new();

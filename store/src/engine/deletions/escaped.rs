@@ -36,7 +36,7 @@ impl Engine {
     fn save_escaped(&mut self) {
         self.deletions.rejections.keep_holds(&self.pending.holds().collect());
         let escaped = self.deletions.rejections.stored();
-        let save = |dir| state_file::save(&dir, ESCAPED_FILE, &escaped, Survives::PowerCut);
+        let save = |dir| state_file::save(&dir, ESCAPED_FILE, &escaped, Survives::Outage);
         if let Err(error) = self.disk.state.dir().map_err(Into::into).and_then(save) {
             log::warn!("event=escaped_not_saved error=\"{error}\"");
         }
@@ -115,7 +115,7 @@ impl Engine {
     }
 
     /// Begins the next restore, and answers the rejections whose restores have ended or take long.
-    pub(in crate::engine) fn rejections_turn(&mut self) -> Result<(), Fatal> {
+    pub(in crate::engine) fn rejections_pass(&mut self) -> Result<(), Fatal> {
         let had_open = self.deletions.rejections.has_open();
         self.deletions.rejections.take_outcome();
         // The deletions that were in flight at the rejection have to land first.

@@ -62,7 +62,8 @@ impl Engine {
     ///
     /// While a series goes on, the files that were there before it may be the next to go, so they replace nothing.
     pub(super) fn take_replaced(&mut self, end: SeriesEnd) -> Result<Vec<Loss>, Fatal> {
-        let from_ms = if end == SeriesEnd::Cut { self.deletions.held.series.began_ms() } else { 0 };
+        let from_ms =
+            if end == SeriesEnd::Overdue { self.deletions.held.series.began_ms() } else { 0 };
         let (mut places, mut back) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
         for (file, _, Loss { deletion, .. }) in self.deletions.held.breaker.losses() {
             if self.file_of(deletion.row)? == Some(file) && self.seen_stat(deletion.row)?.is_some()

@@ -34,7 +34,7 @@ pub(super) enum Write {
 /// Why a directory may not have the time that the log has.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct DirectoryNote {
-    /// The times that the daemon's own writes can have given it. The end is known when the turn is over.
+    /// The times that the daemon's own writes can have given it. The end is known when the pass is over.
     written: Option<(Time, Option<Time>)>,
     /// The time that it showed before them, as long as it still has the same names.
     unchanged: Option<Time>,
@@ -66,7 +66,7 @@ pub(in crate::engine) struct DirectoryNotes {
     notes: BTreeMap<LocalId, DirectoryNote>,
     /// The keys of `notes`, each with the time at which it is due.
     due: VecDeque<(u64, LocalId)>,
-    /// Directories that the daemon wrote to in this turn.
+    /// Directories that the daemon wrote to in this pass.
     writing: Vec<LocalId>,
     edited: BTreeMap<LocalId, Edit>,
     /// When `edited` is sent even without another change.
@@ -112,7 +112,7 @@ impl DirectoryNotes {
         Some(time)
     }
 
-    /// Whether the daemon has written to a directory in this turn.
+    /// Whether the daemon has written to a directory in this pass.
     pub(super) fn is_writing(&self, id: LocalId) -> bool {
         self.notes.get(&id).is_some_and(|note| matches!(note.written, Some((_, None))))
     }
@@ -137,7 +137,7 @@ impl DirectoryNotes {
         self.writing.push(id);
     }
 
-    /// The writes of this turn are done.
+    /// The writes of this pass are done.
     pub(super) fn end_writes(&mut self, wall: impl FnOnce() -> Time) {
         let Some(wall) = (!self.writing.is_empty()).then(wall) else { return };
         for id in self.writing.drain(..) {

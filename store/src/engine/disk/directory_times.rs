@@ -20,8 +20,8 @@ use crate::placed::{LocalId, Placed};
 use crate::record::{Body, FileId, Record};
 use crate::time::Time;
 
-/// Directories whose time is set in one turn, unless a client waits.
-const SET_PER_TURN_MAX: usize = 512;
+/// Directories whose time is set in one pass, unless a client waits.
+const SET_PER_PASS_MAX: usize = 512;
 /// Entries of a deleted directory whose ages are looked at.
 const LEFT_ENTRIES_MAX: usize = 256;
 /// The row of the index that says when the former run left all directories with the log's time.
@@ -242,13 +242,13 @@ impl Engine {
     }
 
     /// Sets the log's time on the directories that are due; on all of them before a waiting client is answered.
-    pub(in crate::engine) fn directory_times_turn(&mut self) -> Result<(), Fatal> {
+    pub(in crate::engine) fn directory_times_pass(&mut self) -> Result<(), Fatal> {
         let folder = &self.disk.folder;
         self.disk.times.end_writes(|| wall_time(folder));
         if self.is_folder_awaited() {
             self.hurry_directory_times()?;
         }
-        self.set_directory_times(self.clock.now_ms, SET_PER_TURN_MAX)
+        self.set_directory_times(self.clock.now_ms, SET_PER_PASS_MAX)
     }
 
     /// Sets all times at once if all files are placed, because a client waits for the folder.

@@ -199,7 +199,7 @@ pub(in crate::engine) fn check(
 }
 
 fn is_marked_now(folder: &Folder, mark: &str) -> bool {
-    // The index records durably that there is a mark, so the mark itself must survive a power cut.
+    // The index records durably that there is a mark, so the mark itself must survive a power outage.
     match folder.root().set_mark(mark).and_then(|()| folder.root().sync()) {
         Ok(()) => true,
         Err(error) => {

@@ -2,7 +2,7 @@
 //!
 //! A snapshot keeps the folder's mark, inode and birth time. So an empty file on the same file system, `stamp.NUMBER`,
 //! gets a higher number at each start, checkpoint and stop, and the index stores that number. The rename is synced
-//! before the index is, so no power cut leaves the file behind the index.
+//! before the index is, so no power outage leaves the file behind the index.
 //!
 //! A tool that restores a backup into the folder may bring an old stamp too, or delete the present one. That is an
 //! admin's change of the same folder. It differs from a snapshot in what no tool can set: inodes and change times.

@@ -233,7 +233,7 @@ impl Engine {
     fn opened(&mut self, node: NodeId, incarnation: Incarnation) -> Result<(), Fatal> {
         self.close_former(node)?;
         if node == self.me {
-            self.note_end_of_cut(incarnation)?;
+            self.note_end_of_outage(incarnation)?;
         }
         if node == self.me && incarnation == self.incarnation { self.open_run() } else { Ok(()) }
     }

@@ -38,7 +38,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Writes the carried edits if they changed. After a failure, the next turn tries again.
+    /// Writes the carried edits if they changed. After a failure, the next pass tries again.
     pub(in crate::engine) fn save_carried(&mut self) {
         let carried = &self.inbound.carried;
         if !carried.is_unsaved {

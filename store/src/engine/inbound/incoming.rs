@@ -20,7 +20,7 @@ pub(in crate::engine) struct Incoming {
     bytes: BTreeMap<FileId, (ContentId, Vec<u8>)>,
     pub(in crate::engine) total: usize,
     pub(super) spool: Spool,
-    /// Contents that went to staging after a power cut, and may turn out not to be needed.
+    /// Contents that went to staging after a power outage, and may turn out not to be needed.
     in_doubt: HashSet<ContentId>,
 }
 

@@ -13,7 +13,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::record::FileId;
 
-/// Files that are checked again in one turn, apart from those that wait longest.
+/// Files that are checked again in one pass, apart from those that wait longest.
 const REVIEWED_MAX: usize = 16;
 
 /// The outdated files, each with the entry since which the folder lacks its version.
@@ -113,7 +113,7 @@ impl Engine {
         if !is_unsettled && !is_unread {
             return Ok(false);
         }
-        // What a power cut may have damaged is no edit of any version.
+        // What a power outage may have damaged is no edit of any version.
         let agreed = self.agreed(id)?.filter(|_| !self.lifecycle.suspects.contains(&id));
         Ok(agreed.map(|agreed| agreed.view) != row.base.map(|base| base.view))
     }

@@ -25,7 +25,7 @@ use crate::record::{Body, FileId, Record};
 use crate::sqlite::placing::DatabaseWait;
 
 /// Files placed before the engine looks at its other inputs again.
-const PLACED_PER_TURN_MAX: usize = 256;
+const PLACED_PER_PASS_MAX: usize = 256;
 /// New files placed after one check for space. Each takes at most 1 MiB.
 const NEW_FILES_PER_CHECK: u64 = 8;
 /// Bytes of small contents in memory from which on files are placed first.
@@ -40,20 +40,20 @@ const LATER_MAX: usize = 64;
 const PARENTS_MAX: usize = 2048;
 
 impl Engine {
-    /// Places what can be placed, in log order, up to a bound a turn.
+    /// Places what can be placed, in log order, up to a bound a pass.
     pub(in crate::engine) fn place_all(&mut self) -> Result<(), Fatal> {
         if !self.may(Activity::Place) {
             return Ok(());
         }
-        self.place_later(PLACED_PER_TURN_MAX)?;
-        for id in self.inbound.unplaced.first(PLACED_PER_TURN_MAX) {
+        self.place_later(PLACED_PER_PASS_MAX)?;
+        for id in self.inbound.unplaced.first(PLACED_PER_PASS_MAX) {
             if self.lacks_space_for(id)? {
                 return Ok(());
             }
             self.inbound.unplaced.take(id);
             self.try_place(id)?;
         }
-        self.place_strict(PLACED_PER_TURN_MAX)?;
+        self.place_strict(PLACED_PER_PASS_MAX)?;
         self.flush_journal()
     }
 
@@ -71,18 +71,18 @@ impl Engine {
     /// Whether files of applied entries must be placed before more entries are applied. Otherwise their contents
     /// outgrow the memory and take a detour over staging.
     pub(in crate::engine) fn has_backlog(&self) -> bool {
-        self.inbound.unplaced.len() >= PLACED_PER_TURN_MAX
+        self.inbound.unplaced.len() >= PLACED_PER_PASS_MAX
             && self.inbound.incoming.total >= BACKLOG_BYTES
             && self.may(Activity::Place)
     }
 
-    /// Places the files that waited for these bytes. Those beyond the bounds of a turn and of memory fetch them again.
+    /// Places the files that waited for these bytes. Those beyond the bounds of a pass and of memory fetch them again.
     pub(in crate::engine) fn bytes_came(
         &mut self,
         content: ContentId,
         bytes: &[u8],
     ) -> Result<(), Fatal> {
-        for id in self.inbound.stuck.waiting_for(content).into_iter().take(PLACED_PER_TURN_MAX) {
+        for id in self.inbound.stuck.waiting_for(content).into_iter().take(PLACED_PER_PASS_MAX) {
             // A file that changed while it waited may have its newer content in memory.
             if self.inbound.incoming.has_room_for(bytes)
                 && content_of(self.index.record(id)?.as_ref()) == Some(content)
@@ -94,7 +94,7 @@ impl Engine {
     }
 
     /// Places the files that waited for a content that is here now. The last row reaches the journal with the next
-    /// intent, or at the end of the turn.
+    /// intent, or at the end of the pass.
     pub(in crate::engine) fn content_came(&mut self, content: ContentId) -> Result<(), Fatal> {
         if !self.may(Activity::Place) {
             return Ok(());

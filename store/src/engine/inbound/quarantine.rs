@@ -221,7 +221,7 @@ impl Engine {
         if self.sweep_database(id, &row, &stat)? {
             return Ok(());
         }
-        if self.is_left_by_cut(&row, stat)? {
+        if self.is_left_by_outage(&row, stat)? {
             return self.finish_unread(id, row, stat);
         }
         if self.pending.is_queued(id) && self.home_in_log(&row)?.directory().is_none() {

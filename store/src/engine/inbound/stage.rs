@@ -115,10 +115,10 @@ impl Engine {
         true
     }
 
-    /// Whether rows may name contents that the disk lost: after a power cut, until the log is applied and the
+    /// Whether rows may name contents that the disk lost: after a power outage, until the log is applied and the
     /// suspects are known. If all nodes lost power, the log entries may have the only copy.
     fn is_in_doubt(&self) -> bool {
-        self.lifecycle.cut.is_some() && !self.is_live()
+        self.lifecycle.outage.is_some() && !self.is_live()
     }
 
     /// The disk has the agreed version of a file: the content that was kept for it is dropped.
@@ -221,7 +221,7 @@ impl Engine {
             return staged.stat;
         }
         let owner = Some(staged.stat.ids());
-        // They were known when the directory was staged, in this turn.
+        // They were known when the directory was staged, in this pass.
         let Ok(properties) = self.properties_of(id, record) else { return staged.stat };
         match directory.set_own_properties(Properties { owner, ..properties }) {
             Ok(stat) => stat,
@@ -325,8 +325,8 @@ impl Engine {
     }
 
     /// Syncs a received content if its version is older than the last checkpoint. Its file was allocated beforehand, so
-    /// a power cut would leave zeros of the right size, which would then pass for an edit. A small file is left empty,
-    /// and `cut_recovery` recognises that at any age.
+    /// a power outage would leave zeros of the right size, which would then pass for an edit. A small file is left empty,
+    /// and `outage_recovery` recognises that at any age.
     fn sync_old_version(
         &self,
         whole: &Name,

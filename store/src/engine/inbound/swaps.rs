@@ -142,9 +142,10 @@ impl Engine {
         // The rule `follow` decides about the ignored files of a deleted directory, and their pins go with them.
         let stays_apart = there.base.is_some()
             && (self.sightings.ignoring.has_pins() || self.holds_only_ignored(other, &there)?);
-        // What a power cut has left is recognised only in its own directory.
-        let is_left_by_cut = self.lifecycle.cut.is_some() && there.state() == RowState::Superseded;
-        match if stays_apart || is_left_by_cut { Fit::Never } else { self.fit(other, local)? } {
+        // What a power outage has left is recognised only in its own directory.
+        let is_left_by_outage =
+            self.lifecycle.outage.is_some() && there.state() == RowState::Superseded;
+        match if stays_apart || is_left_by_outage { Fit::Never } else { self.fit(other, local)? } {
             Fit::Now => {}
             Fit::Later => return Ok(None),
             Fit::Never => {

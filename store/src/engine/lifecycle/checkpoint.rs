@@ -6,7 +6,7 @@
 //! 2. The index is committed durably and a new journal begins.
 //! 3. The log may drop the entries before, unless it keeps them for others (see `kept_log`).
 //!
-//! Files that are placed later are perhaps not on the disk, so they are checked after a power cut (see `cut_recovery`).
+//! Files that are placed later are perhaps not on the disk, so they are checked after a power outage (see `outage_recovery`).
 //! That check goes by the entry that changed a file, so a large version from before the checkpoint is synced before it is
 //! placed again.
 
@@ -15,7 +15,7 @@ use pickbox_raft::core::ids::{Index as LogIndex, LogPosition};
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::ADOPTING_ROW;
 use crate::engine::lifecycle::engine_tables::{drop_meta_of, meta_of, set_meta_of};
-use crate::engine::lifecycle::power_cut::PowerCut;
+use crate::engine::lifecycle::outage::Outage;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 use crate::folder::FolderError;
@@ -28,13 +28,13 @@ impl Engine {
     /// When [`Self::checkpoint_tick`] has work.
     pub(super) fn checkpoint_deadline(&self) -> Option<u64> {
         let next_ms = self.next_tick(self.wants_checkpoint())?;
-        let has_steps = self.lifecycle.cut.is_some() || self.has_spool();
+        let has_steps = self.lifecycle.outage.is_some() || self.has_spool();
         let due_ms = self.lifecycle.checkpoint.due_ms(self.lifecycle.bytes_since_checkpoint);
         Some(due_ms.filter(|_| !has_steps).map_or(next_ms, |due_ms| due_ms.max(next_ms)))
     }
 
     fn wants_checkpoint(&self) -> bool {
-        let changed = self.lifecycle.bytes_since_checkpoint > 0 || self.lifecycle.cut.is_some();
+        let changed = self.lifecycle.bytes_since_checkpoint > 0 || self.lifecycle.outage.is_some();
         let is_able = self.is_live() && !self.waits_for_space();
         self.lifecycle.checkpoint.running.is_none() && is_able && changed
     }
@@ -49,10 +49,10 @@ impl Engine {
         if !self.wants_checkpoint() || self.drains_spool() {
             return Ok(());
         }
-        // While a power cut is open, edits that are made while the daemon is down would count as damage.
-        let settled = self.lifecycle.cut.is_some()
+        // While a power outage is open, edits that are made while the daemon is down would count as damage.
+        let settled = self.lifecycle.outage.is_some()
             && !self.lifecycle.checkpoint.failed
-            && self.is_cut_settled()?;
+            && self.is_outage_settled()?;
         let (bytes, now_ms) = (self.lifecycle.bytes_since_checkpoint, self.clock.now_ms);
         if settled || self.lifecycle.checkpoint.due_ms(bytes).is_some_and(|due_ms| due_ms <= now_ms)
         {
@@ -83,7 +83,7 @@ impl Engine {
     }
 
     /// Whether a checkpoint vouches for the files that were last changed by this entry, or is about to. If one of them
-    /// is placed again, as in a repair, no check after a power cut would cover it.
+    /// is placed again, as in a repair, no check after a power outage would cover it.
     pub(in crate::engine) fn is_below_floor(&self, changed: LogIndex) -> bool {
         let checkpoint = &self.lifecycle.checkpoint;
         changed <= checkpoint.floor.index.max(checkpoint.placed)
@@ -93,7 +93,7 @@ impl Engine {
     /// staging: then only the log has them.
     pub(in crate::engine) fn begin_checkpoint(&mut self) -> Result<Option<SyncJob>, Fatal> {
         self.keep_mark();
-        if self.lifecycle.cut.is_none() {
+        if self.lifecycle.outage.is_none() {
             self.lifecycle.own_writes.clear();
         }
         if let Err(error) = self.put_incoming_aside() {
@@ -104,8 +104,8 @@ impl Engine {
         }
         self.lifecycle.checkpoint.running = Some(self.index.position());
         self.lifecycle.checkpoint.placed = self.placed_before();
-        self.lifecycle.checkpoint.settles_cut =
-            self.lifecycle.cut.is_some() && self.is_cut_settled()?;
+        self.lifecycle.checkpoint.settles_outage =
+            self.lifecycle.outage.is_some() && self.is_outage_settled()?;
         self.lifecycle.checkpoint.ends_adoption = self.conclude_adoption()?;
         self.lifecycle.bytes_since_checkpoint = 0;
         // A sync that did not end does not count. This happens when the node stops.
@@ -124,7 +124,7 @@ impl Engine {
     }
 
     /// Syncs on this thread the few files that were placed during the sync. The index contains them, so their entries
-    /// would not be applied again after a power cut, and a power cut of all nodes would lose their bytes.
+    /// would not be applied again after a power outage, and a power outage of all nodes would lose their bytes.
     fn catch_up_sync(&mut self, position: LogPosition) -> Result<Option<LogPosition>, Fatal> {
         if self.index.position() == position {
             return Ok(Some(position));
@@ -196,14 +196,14 @@ impl Engine {
         let bytes =
             postcard::to_allocvec(&self.lifecycle.checkpoint.floor).map_err(|_| Fatal::Encode)?;
         self.set_meta("floor", &bytes)?;
-        if std::mem::take(&mut self.lifecycle.checkpoint.settles_cut) {
+        if std::mem::take(&mut self.lifecycle.checkpoint.settles_outage) {
             self.drop_meta("cut")?;
-            (self.lifecycle.cut, self.lifecycle.cut_span) = (None, None);
+            (self.lifecycle.outage, self.lifecycle.outage_span) = (None, None);
             self.lifecycle.unfound.clear();
-        } else if let Some(PowerCut { time, .. }) = self.lifecycle.cut {
+        } else if let Some(Outage { time, .. }) = self.lifecycle.outage {
             // Changes of checked files are edits again, even while other files are still suspect.
             let left = self.lifecycle.suspects.iter().copied().collect();
-            self.note_cut(PowerCut { since: None, time, left })?;
+            self.note_outage(Outage { since: None, time, left })?;
         }
         if std::mem::take(&mut self.lifecycle.checkpoint.ends_adoption) {
             self.drop_meta(ADOPTING_ROW)?;

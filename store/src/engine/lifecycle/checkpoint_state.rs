@@ -74,8 +74,8 @@ pub(in crate::engine) struct CheckpointState {
     pub(super) placed: LogIndex,
     /// Whether the last checkpoint failed: then the next one waits for its time.
     pub(super) failed: bool,
-    /// Whether all damage of a power cut was repaired when this checkpoint began.
-    pub(super) settles_cut: bool,
+    /// Whether all damage of a power outage was repaired when this checkpoint began.
+    pub(super) settles_outage: bool,
     /// Whether all existing files were adopted when this checkpoint began.
     pub(super) ends_adoption: bool,
     /// When a part of the engine wants the next one, if that is sooner than usual.

@@ -100,11 +100,12 @@ impl Engine {
         };
         let body = content.map(|content| Body::File { size: stat.size, content });
         let expected = base.as_ref().is_some_and(|base| Some(&base.view.body) == body.as_ref());
-        // A power cut tears files that the daemon wrote.
-        let is_ours = self.lifecycle.cut.is_some() || name.as_bytes().starts_with(b"k.");
+        // A power outage tears files that the daemon wrote.
+        let is_ours = self.lifecycle.outage.is_some() || name.as_bytes().starts_with(b"k.");
         let is_known = body.as_ref().map_or(Ok(false), |body| self.is_content_known(body))?;
-        // As an edit, a file that the cut emptied would replace the sound version on all nodes.
-        let is_emptied = self.lifecycle.cut.is_some() && stat.kind == Kind::File && stat.size == 0;
+        // As an edit, a file that the outage emptied would replace the sound version on all nodes.
+        let is_emptied =
+            self.lifecycle.outage.is_some() && stat.kind == Kind::File && stat.size == 0;
         if expected || is_emptied || base.is_none() && (is_ours || is_known) {
             let seen = self.seen(stat, body, None);
             return self.retire(name, &seen, None, Written::Maybe);

@@ -72,7 +72,7 @@ fn set_aside_by_steps(
     for name in former {
         step()?;
         if into.look(&name).known()?.is_some() {
-            // A power cut undid a part of an earlier move.
+            // A power outage undid a part of an earlier move.
             into.unlink(&name)?;
         }
         root.rename_no_replace(&name, &into, &name)?;

@@ -1,7 +1,7 @@
 //! The life of an engine: start, checkpoints, state transfer.
 //!
 //! - `startup` opens the engine. [`folder_identity`](crate::engine::disk::folder_identity) accepts or refuses the
-//!   folder, `file_recovery`, `cut_recovery` and `own_writes` repair what the last run left behind.
+//!   folder, `file_recovery`, `outage_recovery` and `own_writes` repair what the last run left behind.
 //! - `adopt` and `existing_files` compare the files of a folder that is new to this node; `filling` knows when
 //!   it has had all files.
 //! - `checkpoint` makes the index and the files durable, and `kept_log` decides which entries the log may drop then.
@@ -12,12 +12,6 @@ pub(super) mod adoption;
 pub(super) mod catchup;
 mod checkpoint;
 pub(super) mod checkpoint_state;
-mod cut_evidence;
-mod cut_matching;
-mod cut_quarantine;
-mod cut_recovery;
-mod cut_scan;
-mod cut_verdict;
 pub(super) mod engine_tables;
 mod existing_files;
 mod file_recovery;
@@ -27,8 +21,14 @@ mod kept_log;
 pub(super) mod lost;
 pub(super) mod open_index;
 pub(super) mod options;
+pub(super) mod outage;
+mod outage_evidence;
+mod outage_matching;
+mod outage_quarantine;
+mod outage_recovery;
+mod outage_scan;
+mod outage_verdict;
 mod own_writes;
-pub(super) mod power_cut;
 mod racy;
 mod racy_files;
 mod renamed;
@@ -43,7 +43,7 @@ use self::adoption::Adoption;
 use self::catchup::StateTransfer;
 use self::checkpoint_state::{CheckpointState, Unsynced};
 use self::kept_log::KeptLog;
-use self::power_cut::PowerCut;
+use self::outage::Outage;
 use self::racy_files::{ExplainedChanges, RacyFiles};
 use crate::contents::Ticket;
 use crate::record::FileId;
@@ -87,22 +87,22 @@ pub(super) struct Lifecycle {
     /// Offers to no other node: their files are only read.
     reading: HashSet<Ticket>,
 
-    /// Files that a power cut may have damaged.
+    /// Files that a power outage may have damaged.
     pub(super) suspects: BTreeSet<FileId>,
-    /// The last entry in which this node has sent each file, where a power cut has made it forget that.
+    /// The last entry in which this node has sent each file, where a power outage has made it forget that.
     own_writes: BTreeMap<FileId, pickbox_raft::core::ids::Index>,
     /// Files that may have changed unseen at the end of the last run.
     pub(super) racy: RacyFiles,
     pub(super) explained: ExplainedChanges,
-    /// When this run began, if the last one ended by a power cut. An empty file with an older change time may be damaged.
-    cut_time: Option<Time>,
-    /// A power cut whose damage is not repaired yet.
-    pub(super) cut: Option<PowerCut>,
-    /// What that cut may have undone. It is known once the log is applied.
-    cut_span: Option<cut_matching::CutSpan>,
-    /// Whether a part of the folder was out of reach of the last walk after that cut.
+    /// When this run began, if the last one ended by a power outage. An empty file with an older change time may be damaged.
+    outage_time: Option<Time>,
+    /// A power outage whose damage is not repaired yet.
+    pub(super) outage: Option<Outage>,
+    /// What that outage may have undone. It is known once the log is applied.
+    outage_span: Option<outage_matching::OutageSpan>,
+    /// Whether a part of the folder was out of reach of the last walk after that outage.
     has_unscanned: bool,
-    /// The files whose inodes were not found after that cut, by inode number and birth time.
+    /// The files whose inodes were not found after that outage, by inode number and birth time.
     unfound: BTreeMap<(u64, Time), FileId>,
     pub(super) recovered: u64,
     pub(super) unsynced: Unsynced,

@@ -1,4 +1,4 @@
-//! Versions that this node had sent from its disk when a power cut made it forget that.
+//! Versions that this node had sent from its disk when a power outage made it forget that.
 //!
 //! The journal is not synced, so the row of such a file has an older base, or none. A program that went on writing has
 //! made a later version of the same file. Without its true base, that would be a conflict with this node's own version,
@@ -22,7 +22,7 @@ impl Engine {
         (change, outcomes): (&Change, &[Outcome]),
         touched: &[Touched],
     ) {
-        if self.lifecycle.cut.is_none() {
+        if self.lifecycle.outage.is_none() {
             return;
         }
         for (op, outcome) in change.ops.iter().zip(outcomes) {
@@ -41,7 +41,7 @@ impl Engine {
     /// The same for the entries after `before`, which came as a whole state.
     pub(super) fn note_own_writes_of_state(&mut self, before: LogIndex) -> Result<(), Fatal> {
         let mut after = None;
-        while self.lifecycle.cut.is_some() {
+        while self.lifecycle.outage.is_some() {
             let page = self.index.records(after, 1024)?;
             let Some((last, _)) = page.last() else { break };
             after = Some(*last);
@@ -82,7 +82,7 @@ impl Engine {
             return Ok(());
         }
         if self.open_database(row).may_exist()
-            || self.own_directory(id)?.is_some() && self.is_edit_despite_cut(row, file)?
+            || self.own_directory(id)?.is_some() && self.is_edit_despite_outage(row, file)?
         {
             let mut view = row.base.take().map_or_else(|| agreed.view.clone(), |base| base.view);
             (view.body, view.attributes.mtime) = (agreed.view.body, agreed.view.attributes.mtime);

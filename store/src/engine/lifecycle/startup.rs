@@ -99,7 +99,7 @@ impl Engine {
 
     /// Drops what the index says about the disk of the last run. The history may have gone back with the folder.
     fn forget_former_disk(&mut self) -> Result<(), Fatal> {
-        self.forget_power_cuts()?;
+        self.forget_outages()?;
         noted_turns::forget(&self.index)?;
         self.repeat_forgetting()?;
         self.begin_backfill(LogIndex::ZERO)?;
@@ -151,7 +151,7 @@ impl Engine {
     }
 
     fn recover_rows(mut self, former: &[Vec<u8>]) -> Result<Self, Fatal> {
-        self.detect_power_cut()?;
+        self.detect_outage()?;
         self.lifecycle.kept_log.checkpointed(self.lifecycle.checkpoint.floor.index);
         self.require_current_protocol();
         let (mut before, mut noted) = (BTreeMap::new(), Vec::new());
@@ -284,8 +284,8 @@ impl Engine {
             self.note_flight(None);
         }
         self.step_cuts(CutEvent::ServicesChanged)?;
-        self.check_versions_after_cut();
-        self.begin_scan_after_cut()?;
+        self.check_versions_after_outage();
+        self.begin_scan_after_outage()?;
         self.keep_former_rules(LocalId::ROOT)?;
         self.search_after_pin_loss()?;
         // The watcher walks the folder at its start. Its sightings waited until now.
@@ -305,6 +305,6 @@ impl Engine {
         }
         let was_recovering = self.is_recovering();
         self.lifecycle.phase = StartPhase::Live;
-        if was_recovering { self.judge_after_cut() } else { Ok(()) }
+        if was_recovering { self.judge_after_outage() } else { Ok(()) }
     }
 }

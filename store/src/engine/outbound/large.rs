@@ -69,7 +69,7 @@ impl Engine {
                 self.bytes_came(content, &bytes)?;
             }
             ContentEvent::FetchFailed { content, reason } => self.fetch_failed(content, reason),
-            ContentEvent::VerifiedAfterCut => self.versions_checked_after_cut(),
+            ContentEvent::VerifiedAfterOutage => self.versions_checked_after_outage(),
             ContentEvent::VerifiedCopies(snapshot) => self.keeping.copies_verified(snapshot),
             ContentEvent::Corrupt(content) => {
                 log::warn!("event=rotten_history content={content}");

@@ -86,7 +86,7 @@ impl Engine {
             let is_closed = sighted.is_some_and(|hint| !hint.has(Hint::HOT));
             !is_closed || snapshot.is_of_database() || self.contents.changing.due_ms(id).is_some()
         } else {
-            // Until the end of the turn, so that a rename or a conflict that the log decided can be placed.
+            // Until the end of the pass, so that a rename or a conflict that the log decided can be placed.
             let body = row.seen.as_ref().and_then(|seen| seen.body.as_ref());
             snapshot.has(row.base.as_ref().map(|base| &base.view.body))
                 && (body.is_none() || snapshot.has(body))

@@ -95,8 +95,8 @@ impl Engine {
         }
     }
 
-    /// The work of each turn, with or without space.
-    pub(in crate::engine) fn ending_turn(&mut self) -> Result<(), Fatal> {
+    /// The work of each pass, with or without space.
+    pub(in crate::engine) fn ending_pass(&mut self) -> Result<(), Fatal> {
         let (now_ms, is_full) = (self.clock.now_ms, self.waits_for_space());
         for (request, until_ms) in std::mem::take(&mut self.ending.waiting) {
             if !is_full {

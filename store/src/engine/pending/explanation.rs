@@ -183,7 +183,7 @@ impl Explanation {
         }
     }
 
-    /// Explains a row whose copy has just reached the log, and that is compared with its file before the turn ends.
+    /// Explains a row whose copy has just reached the log, and that is compared with its file before the pass ends.
     pub(in crate::engine) fn of_sent_copy() -> Self {
         Self::new(Reason::LookedAtAgain, "was sent as a copy, and may have changed since")
     }

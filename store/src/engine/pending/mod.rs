@@ -64,9 +64,9 @@ impl Pending {
         self.table.set_time(now_us);
     }
 
-    /// Drops the records of rows without work. Until the end of a turn they keep their age, so work that ends and
+    /// Drops the records of rows without work. Until the end of a pass they keep their age, so work that ends and
     /// starts again at once still counts as old.
-    pub(super) fn end_turn(&mut self) {
+    pub(super) fn end_pass(&mut self) {
         self.table.drop_idle();
     }
 

@@ -29,7 +29,7 @@ const AFTER_QUEUE: [Group; 7] = [
 pub(super) struct WorkTable {
     records: HashMap<LocalId, Work>,
     indexes: Indexes,
-    /// Rows whose work ended in this turn.
+    /// Rows whose work ended in this pass.
     idle: Vec<LocalId>,
     /// Rows whose record has changed, if they are listed.
     changed: Option<BTreeSet<LocalId>>,

@@ -25,7 +25,7 @@ fn holders() -> Holders {
 }
 
 fn set_ms(pending: &mut Pending, now_ms: u64) {
-    pending.end_turn();
+    pending.end_pass();
     pending.set_time(now_ms * 1_000);
 }
 
@@ -207,7 +207,7 @@ proptest! {
             pending.end_offer(id);
             pending.forget(id);
         }
-        pending.end_turn();
+        pending.end_pass();
         prop_assert_eq!((pending.ids().count(), pending.active_count()), (0, 0));
         prop_assert!((10..14).all(|id| pending.since_ms(LocalId::new(id)).is_none()));
     }

@@ -15,8 +15,8 @@ use crate::lease::Lease;
 use crate::name::RelPath;
 use crate::observation::{Flushed, Question};
 
-/// Steps of the walk in one turn, so that edits do not wait for it.
-const STEPS_PER_TURN: usize = 4;
+/// Steps of the walk in one pass, so that edits do not wait for it.
+const STEPS_PER_PASS: usize = 4;
 /// Suspects from which on the walk pauses until they are decided.
 const SUSPECTS_MAX: usize = 1_024;
 /// The watcher is asked again after this time: it may have been too busy to take the request.
@@ -76,7 +76,7 @@ impl Engine {
     }
 
     /// Does the next step of the comparison, if one is due.
-    pub(in crate::engine) fn folder_check_turn(&mut self) -> Result<(), Fatal> {
+    pub(in crate::engine) fn folder_check_pass(&mut self) -> Result<(), Fatal> {
         let now_ms = self.clock.now_ms;
         let Some(mut check) = self.scrubs.folder_check.take_if(|check| check.due_ms <= now_ms)
         else {
@@ -110,7 +110,7 @@ impl Engine {
     }
 
     fn walk_on(&mut self, check: &mut FolderCheck) -> Result<(), Fatal> {
-        for _ in 0..STEPS_PER_TURN {
+        for _ in 0..STEPS_PER_PASS {
             let Some(walk) = &mut check.walk else { break };
             let mut directories = Vec::new();
             match walk.step(&self.disk.folder, &self.index)? {

@@ -12,30 +12,31 @@ use crate::record::Body;
 use crate::state_file::{self, Survives};
 use crate::time::Time;
 
-/// The file of the state directory with the time of a power cut, until the objects that it may have damaged are read.
+/// The file of the state directory with the time of a power outage, until the objects that it may have damaged are read.
 const UNCHECKED_FILE: &str = "unchecked-versions";
 
 impl Engine {
-    /// Has the objects read that a power cut may have damaged, also if a former run did not finish that.
-    pub(in crate::engine) fn check_versions_after_cut(&mut self) {
+    /// Has the objects read that a power outage may have damaged, also if a former run did not finish that.
+    pub(in crate::engine) fn check_versions_after_outage(&mut self) {
         let state = self.disk.state.dir();
         let unfinished = match state.as_ref().map(|dir| state_file::load(dir, UNCHECKED_FILE)) {
             Ok(Ok(Some(time))) => time,
             // Without a time, all are read.
             _ => Some(Time::default()),
         };
-        let Some(noticed) = unfinished.or(self.lifecycle.cut.as_ref().map(|cut| cut.time)) else {
+        let Some(noticed) = unfinished.or(self.lifecycle.outage.as_ref().map(|outage| outage.time))
+        else {
             return;
         };
-        let save = |dir| state_file::save(&dir, UNCHECKED_FILE, &Some(noticed), Survives::PowerCut);
+        let save = |dir| state_file::save(&dir, UNCHECKED_FILE, &Some(noticed), Survives::Outage);
         if let Err(error) = state.map_err(Into::into).and_then(save) {
             log::warn!("event=history_failed error=\"{error}\"");
         }
-        self.out.push_back(Outgoing::Content(ContentCommand::VerifyAfterCut(noticed)));
+        self.out.push_back(Outgoing::Content(ContentCommand::VerifyAfterOutage(noticed)));
     }
 
     /// They are read. If the file cannot be removed, the next run reads them again.
-    pub(in crate::engine) fn versions_checked_after_cut(&self) {
+    pub(in crate::engine) fn versions_checked_after_outage(&self) {
         let _ = self.disk.state.dir().map(|dir| dir.unlink(&Name::made(UNCHECKED_FILE.to_owned())));
     }
 

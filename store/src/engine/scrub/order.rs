@@ -93,7 +93,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Each file in quarantine has a row, and staging has only the worker's files between two turns.
+    /// Each file in quarantine has a row, and staging has only the worker's files between two passes.
     fn check_orphans(&self, report: &mut ScrubReport) -> Result<(), Fatal> {
         for name in names_in(&self.disk.staging)? {
             let is_the_workers =

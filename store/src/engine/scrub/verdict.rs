@@ -196,7 +196,7 @@ impl Engine {
     /// Takes the watcher's answer to a question about the suspects.
     pub(in crate::engine) fn suspects_flushed(&mut self, number: u64) -> Result<(), Fatal> {
         if !self.has_scanned() || !self.lifecycle.suspects.is_empty() {
-            // The start may still find an edit, or the damage of a power cut.
+            // The start may still find an edit, or the damage of a power outage.
             return Ok(());
         }
         for (id, suspect) in self.scrubs.suspects.answered(number) {

@@ -127,7 +127,7 @@ impl Engine {
         let Body::File { size, .. } = *body else { return Ok(()) };
         let is_closed = now.is_surely(|it| it.mode & OWNER_READS == 0 && it.size == size);
         if self.lifecycle.suspects.contains(&base.id) && !is_closed {
-            // A power cut may have damaged it, so it is not in place until a read succeeds. If its own mode forbids
+            // A power outage may have damaged it, so it is not in place until a read succeeds. If its own mode forbids
             // that, none ever will, and its size has to do.
             self.inbound.unplaced.insert(base.id);
             return Ok(());

@@ -99,7 +99,7 @@ impl Engine {
             || hint.has(events)
             || self.scrubs.doubts.risk(*id).is_some()
             || self.databases.has(*id)
-            || self.lifecycle.cut.is_some()
+            || self.lifecycle.outage.is_some()
         {
             return Ok(None);
         }

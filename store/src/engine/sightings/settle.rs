@@ -48,7 +48,7 @@ impl Engine {
         if self.awaits_scan(id, &row)? {
             return Ok(());
         }
-        self.match_after_cut(id, &mut row)?;
+        self.match_after_outage(id, &mut row)?;
         if self.settle_ignored(id, &row)? || self.waits_for_names(id, &mut row)? {
             return Ok(());
         }

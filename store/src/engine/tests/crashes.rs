@@ -443,7 +443,7 @@ fn a_client_cannot_delete_a_directory_that_holds_something() {
 }
 
 /// Fault 23: what is placed while a checkpoint syncs is synced too before the index is durable, and
-/// counts: else a power cut of all nodes would leave its bytes nowhere but in the log.
+/// counts: else a power outage of all nodes would leave its bytes nowhere but in the log.
 #[test]
 fn a_checkpoint_covers_what_was_placed_while_it_synced() {
     let mut fleet = Fleet::new(3);

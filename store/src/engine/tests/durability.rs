@@ -1,4 +1,4 @@
-//! What must outlive a power cut, a month, and the end of a run.
+//! What must outlive a power outage, a month, and the end of a run.
 
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
@@ -54,7 +54,7 @@ fn a_checkpoint_syncs_what_a_killed_run_has_placed() {
     assert_eq!(fleet.hosts[1].engine().begin_checkpoint().unwrap(), Some(SyncJob::All));
 }
 
-/// Else a deleted file that a power cut brings back would be proposed as a new one.
+/// Else a deleted file that a power outage brings back would be proposed as a new one.
 #[test]
 fn a_checkpoint_syncs_the_directory_that_lost_a_name() {
     let mut fleet = Fleet::new(2);
@@ -173,15 +173,19 @@ fn each_start_after_a_power_cut_has_the_old_versions_read_until_that_is_done() {
         fleet.settle();
         fleet.converge();
         fleet.checkpoint(1);
-        assert!(fleet.hosts[1].engine().lifecycle.cut.is_none());
+        assert!(fleet.hosts[1].engine().lifecycle.outage.is_none());
         fleet.stop(1);
         fleet.told.clear();
         fleet.start(1);
         fleet.settle();
-        fleet.told.iter().filter(|(_, it)| matches!(it, ContentCommand::VerifyAfterCut(_))).count()
+        fleet
+            .told
+            .iter()
+            .filter(|(_, it)| matches!(it, ContentCommand::VerifyAfterOutage(_)))
+            .count()
     };
     assert_eq!(orders_after_restart(&mut fleet), 1);
-    fleet.give(1, Event::Content(ContentEvent::VerifiedAfterCut));
+    fleet.give(1, Event::Content(ContentEvent::VerifiedAfterOutage));
     assert_eq!(orders_after_restart(&mut fleet), 0);
 }
 
@@ -213,7 +217,7 @@ fn a_failed_read_does_not_vouch_for_what_a_power_cut_may_have_torn() {
     assert_recovered(fleet);
 }
 
-/// A fleet in which a power cut has undone the rename of `old` to `new` on host 1, which has not scanned yet.
+/// A fleet in which a power outage has undone the rename of `old` to `new` on host 1, which has not scanned yet.
 fn rename_undone() -> Fleet {
     let mut fleet = Fleet::new(2);
     fs::create_dir(fleet.hosts[0].path("old")).unwrap();
@@ -276,7 +280,7 @@ pub(super) fn cut_power(fleet: &mut Fleet, at: usize) {
 }
 
 /// Moves the last write of a stopped host's journals by some seconds. Changes that a test makes at once then lie before
-/// or after the power cut.
+/// or after the power outage.
 pub(super) fn shift_journals(host: &Host, secs: i64) {
     for entry in fs::read_dir(host.state()).unwrap().map(Result::unwrap) {
         if entry.file_name().to_string_lossy().starts_with("journal.") {
@@ -288,7 +292,7 @@ pub(super) fn shift_journals(host: &Host, secs: i64) {
     }
 }
 
-/// Damages a file as a power cut does: it has other bytes, and no newer times.
+/// Damages a file as a power outage does: it has other bytes, and no newer times.
 pub(super) fn tear(host: &Host, path: &str, text: &str) {
     let modified = host.path(path).metadata().unwrap().modified().unwrap();
     host.write(path, text);
@@ -369,7 +373,7 @@ fn assert_recovered(mut fleet: Fleet) {
     }
 }
 
-/// Trap T25: after a power cut, what changed since the checkpoint is suspect: it is compared, put back
+/// Trap T25: after a power outage, what changed since the checkpoint is suspect: it is compared, put back
 /// and never proposed.
 #[test]
 fn what_a_power_cut_shortened_is_no_edit() {
@@ -607,7 +611,7 @@ fn what_is_new_after_a_power_cut_is_not_in_doubt() {
     }
     fleet.kill(1);
     fleet.hosts[1].write("edited", "edited while down");
-    // These two look like the damage of a power cut.
+    // These two look like the damage of a power outage.
     fleet.hosts[1].write("emptied", "");
     fs::remove_file(fleet.hosts[1].path("removed")).unwrap();
     fleet.start(1);
@@ -625,7 +629,7 @@ fn a_settled_power_cut_is_over() {
     let mut fleet = cut_short();
     fleet.settle();
     fleet.converge();
-    assert!(fleet.hosts[1].engine().is_cut_settled().unwrap());
+    assert!(fleet.hosts[1].engine().is_outage_settled().unwrap());
     fleet.checkpoint(1);
     fleet.kill(1);
     fleet.hosts[1].write("f", "edited while down");
@@ -651,7 +655,7 @@ fn a_suspect_that_stays_keeps_no_other_file_in_doubt() {
     let stays = engine.index.resolve(&rel("g")).unwrap().unwrap();
     engine.lifecycle.suspects.insert(stays);
     fleet.checkpoint(1);
-    assert!(fleet.hosts[1].engine().open_cut().unwrap().is_some());
+    assert!(fleet.hosts[1].engine().open_outage().unwrap().is_some());
     fleet.kill(1);
     fleet.hosts[1].write("f", "edited while down");
     fleet.start(1);

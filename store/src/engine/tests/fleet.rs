@@ -467,14 +467,14 @@ impl Fleet {
             return;
         }
         self.hosts[at].engine().event(event).unwrap();
-        self.turn(at);
+        self.make_pass(at);
     }
 
-    fn turn(&mut self, at: usize) {
+    fn make_pass(&mut self, at: usize) {
         if self.hosts[at].is_up() {
             let now = self.hosts[at].now_ms;
             self.hosts[at].engine().set_time(now);
-            self.hosts[at].engine().turn().unwrap();
+            self.hosts[at].engine().pass().unwrap();
             let Host { engine, invariants, .. } = &mut self.hosts[at];
             if let Err(broken) = invariants.after_turn(engine.as_ref().unwrap()) {
                 panic!("node{}: {broken}\n{}", at + 1, self.hosts[at].engine().dump());
@@ -813,7 +813,7 @@ impl Fleet {
     /// Lets time pass on a host.
     pub(super) fn pass(&mut self, at: usize, ms: u64) {
         self.hosts[at].now_ms += ms;
-        self.turn(at);
+        self.make_pass(at);
     }
 
     /// Everything that can happen happens, until nothing does.

@@ -117,7 +117,7 @@ fn locks_outlive_a_start() {
     assert!(matches!(fleet.write_with(1, "f", vec![token]), FileAnswer::Done(_)));
 }
 
-/// The engine's time stands still during a turn, in which it can apply a renewal that was sent much later.
+/// The engine's time stands still during a pass, in which it can apply a renewal that was sent much later.
 #[test]
 fn the_time_of_a_lock_starts_after_the_turn_that_counted_it() {
     let mut fleet = Fleet::new(1);

@@ -25,7 +25,7 @@ fn look(answers: &Receiver<Answer>) -> (StoreStatus, Vec<PeerReport>) {
     }
 }
 
-/// Looks, and takes the next turn of the loop: then it is known who could not be told.
+/// Looks, and takes the next pass of the loop: then it is known who could not be told.
 fn glance(fleet: &mut Fleet) -> (StoreStatus, Vec<PeerReport>) {
     let answers = fleet.ask_only(0, Query::Cluster);
     fleet.pass(0, 0);

@@ -1,4 +1,4 @@
-//! A power cut takes a host back to a moment of which it has no rows. What it had placed then is never sent.
+//! A power outage takes a host back to a moment of which it has no rows. What it had placed then is never sent.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -95,7 +95,7 @@ fn nothing_is_placed_or_proposed_before_the_scan_has_ended() {
     assert_eq!(fleet.hosts[0].read("mine"), "written during the scan");
 }
 
-/// After a crash under systemd the folder is mounted anew, which looks like a power cut.
+/// After a crash under systemd the folder is mounted anew, which looks like a power outage.
 #[test]
 fn what_is_made_again_after_a_crash_is_a_users() {
     let mut fleet = Fleet::of(2, NEWEST);

@@ -157,7 +157,7 @@ fn reads_do_not_wait_for_ever() {
     assert_eq!(versions(&next), 1);
 }
 
-/// More reads than a turn answers wait for their turn, however long that takes: there is a majority, and nobody is told
+/// More reads than a pass answers wait for their turn, however long that takes: there is a majority, and nobody is told
 /// that there is none.
 #[test]
 fn a_long_queue_of_reads_is_served_whole() {

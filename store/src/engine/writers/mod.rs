@@ -110,7 +110,7 @@ impl Engine {
         let (own, fences): (Vec<_>, _) =
             (own.map(|(path, _)| path).collect(), Fences::against(name, rules));
         if self.is_live() && own.iter().any(|path| !self.writers.own.contains(path)) {
-            // Otherwise a power cut could make this node forget which versions its programs began with.
+            // Otherwise a power outage could make this node forget which versions its programs began with.
             self.checkpoint_within(0);
         }
         self.follow_lags(&own);

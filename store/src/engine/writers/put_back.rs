@@ -93,7 +93,7 @@ impl Engine {
             // The directory above it is gone, so this is no move, and the file has to be found first.
             return self.check_directory_of(id).map(|()| true);
         }
-        // Commits in a write-ahead log leave the time of their database alone, so they look like the damage of a power cut.
+        // Commits in a write-ahead log leave the time of their database alone, so they look like the damage of a power outage.
         if let Some(file) = self.suspect(row)?
             && !Found::from(self.dir(row.parent))
                 .may_be(|dir| !self.side_files_of(dir, &row.name).is_empty())

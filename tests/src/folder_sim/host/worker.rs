@@ -42,7 +42,7 @@ impl Worker {
             }
             ContentCommand::Release(content) => self.wanted.retain(|(it, _)| *it != content),
             ContentCommand::Scrub(kind) => self.scrub = Some(kind),
-            ContentCommand::VerifyAfterCut(noticed) => self.cut = Some(noticed),
+            ContentCommand::VerifyAfterOutage(noticed) => self.cut = Some(noticed),
             ContentCommand::VerifyCopies(snapshot) => self.copies = Some(snapshot),
             _ => {}
         }
@@ -134,7 +134,7 @@ impl Host {
         if is_complete {
             up.worker.cut = None;
             lock(&self.between).tally.note("old versions are read after a power cut");
-            events.push(ContentEvent::VerifiedAfterCut);
+            events.push(ContentEvent::VerifiedAfterOutage);
         }
         events.into_iter().try_for_each(|event| self.give(now_us, Event::Content(event)))?;
         Ok(true)

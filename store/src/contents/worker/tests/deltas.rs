@@ -10,7 +10,7 @@ use super::rig::{Cluster, MIB};
 use crate::content_id::ContentId;
 use crate::contents::chunk_index::CHUNK_INDEX;
 use crate::contents::chunks::CHUNK_BYTES_MAX;
-use crate::contents::chunks::tests::{cut, noise};
+use crate::contents::chunks::tests::{noise, split};
 use crate::contents::worker::upkeep::UPKEEP_EVERY;
 use crate::contents::{ContentCommand, Ticket};
 
@@ -101,12 +101,12 @@ fn what_repeats_within_a_new_file_is_sent_once() {
 fn a_list_that_the_receiver_has_most_of_is_not_sent_again() {
     let (mut cluster, data) = (Cluster::new(2), noise(1, 64 * MIB));
     cluster.share(1, "f", &data);
-    let start = usize::try_from(cut(&data[..MIB], MIB)[3].offset).unwrap();
+    let start = usize::try_from(split(&data[..MIB], MIB)[3].offset).unwrap();
     let sent = cluster.share(1, "tail", &data[start..]);
     assert!(sent < 1_500, "{sent}");
     let mut edited = data;
     edited[2 * MIB] ^= 1;
-    let chunk = cut(&edited[..3 * MIB], MIB).into_iter().find(|chunk| chunk.end() > 2 << 20);
+    let chunk = split(&edited[..3 * MIB], MIB).into_iter().find(|chunk| chunk.end() > 2 << 20);
     let sent = cluster.share(1, "edited", &edited) - usize::try_from(chunk.unwrap().len).unwrap();
     assert!(sent < 3_000, "{sent}");
 }
@@ -115,7 +115,7 @@ fn a_list_that_the_receiver_has_most_of_is_not_sent_again() {
 #[test]
 fn the_list_of_an_edited_file_takes_unchanged_chunks_from_the_index() {
     let (mut cluster, former) = (Cluster::new(2), noise(1, 2 * MIB));
-    let mut chunks = cut(&former, MIB);
+    let mut chunks = split(&former, MIB);
     chunks[5].id = [7; 8];
     cluster.nodes.get_mut(&1).unwrap().worker.add_to_index(ContentId::of(&former), chunks);
     cluster.write(1, "former", &former);

@@ -8,7 +8,7 @@ use pickbox_raft::core::ids::Index;
 
 use super::rig::{Cluster, MIB};
 use crate::content_id::ContentId;
-use crate::contents::chunks::tests::{cut, noise};
+use crate::contents::chunks::tests::{noise, split};
 use crate::contents::chunks::{CHUNK_BYTES_MAX, Chunk};
 use crate::contents::message::{Message, decode};
 use crate::contents::remnants::SUCCESSOR_WAIT;
@@ -130,7 +130,7 @@ fn chunks_that_only_seem_equal_end_in_a_whole_transfer() {
             .get_mut(&2)
             .unwrap()
             .worker
-            .add_to_index(ContentId::of(&here), cut(&wanted, MIB));
+            .add_to_index(ContentId::of(&here), split(&wanted, MIB));
         if is_offered {
             cluster.share(1, "f", &wanted);
         } else {
@@ -250,7 +250,7 @@ fn a_remnant_waits_for_its_own_content_but_not_long_for_a_deleted_file() {
     assert!(cluster.staging_names(2).is_empty());
 }
 
-/// After a power cut, a partial file may have any bytes.
+/// After a power outage, a partial file may have any bytes.
 #[test]
 fn a_remnant_is_verified_and_goes_if_nothing_needs_it() {
     let (mut cluster, data) = (Cluster::new(2), noise(1, 8 * MIB));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::rig::{Cluster, MIB};
 use crate::content_id::ContentId;
-use crate::contents::chunks::tests::{cut, noise};
+use crate::contents::chunks::tests::{noise, split};
 use crate::contents::worker::scrubber::Scrubber;
 use crate::contents::{ContentCommand, ContentEvent};
 use crate::scrub::{ScrubKind, ScrubReport};
@@ -67,7 +67,7 @@ fn fsck_mends_the_index_and_names_orphans() {
         .get_mut(&1)
         .unwrap()
         .worker
-        .add_to_index(ContentId::of(&data), cut(&data[1..], MIB));
+        .add_to_index(ContentId::of(&data), split(&data[1..], MIB));
     fs::create_dir(cluster.path(1, "history").join("ab")).unwrap();
     let whole = format!("c.{}", ContentId::of(b"x"));
     let orphans = [("staging", "t.9"), ("staging", &whole), ("history", "ab/junk")];

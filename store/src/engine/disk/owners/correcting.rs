@@ -18,10 +18,10 @@ use crate::placed::{LocalId, Placed, Seen};
 use crate::record::Attributes;
 use crate::sqlite::files::may_be_database;
 
-/// Rows that one turn searches.
-const SEARCHED_PER_TURN: usize = 1_024;
-/// Files that one turn corrects.
-const CORRECTED_PER_TURN: usize = 128;
+/// Rows that one pass searches.
+const SEARCHED_PER_PASS: usize = 1_024;
+/// Files that one pass corrects.
+const CORRECTED_PER_PASS: usize = 128;
 
 impl From<AttributesUnknown> for Delay {
     fn from(unknown: AttributesUnknown) -> Self {
@@ -52,14 +52,14 @@ impl Owners {
 
 impl Engine {
     /// Follows the accounts of this host.
-    pub(in crate::engine) fn owners_turn(&mut self) -> Result<(), Fatal> {
+    pub(in crate::engine) fn owners_pass(&mut self) -> Result<(), Fatal> {
         self.review_accounts();
         self.save_stand_ins();
         if self.disk.owners.backlog.is_empty() || !self.may_correct() {
             return Ok(());
         }
         self.search_wrong_rows()?;
-        for _ in 0..CORRECTED_PER_TURN {
+        for _ in 0..CORRECTED_PER_PASS {
             let Some(id) = self.disk.owners.backlog.next(self.clock.now_ms) else { break };
             let delay = self.correct_row(id)?;
             self.disk.owners.backlog.tried(id, delay);
@@ -100,9 +100,9 @@ impl Engine {
         if after.is_none() || self.disk.owners.backlog.has_due() {
             return Ok(());
         }
-        let page = self.tables()?.page(after, SEARCHED_PER_TURN)?;
+        let page = self.tables()?.page(after, SEARCHED_PER_PASS)?;
         let owners = &mut self.disk.owners;
-        owners.backlog.search_after(page.get(SEARCHED_PER_TURN - 1).map(|(id, _)| *id));
+        owners.backlog.search_after(page.get(SEARCHED_PER_PASS - 1).map(|(id, _)| *id));
         for (id, row) in page {
             if !owners.doubtful_uses(&row).is_empty() {
                 owners.backlog.insert(id);

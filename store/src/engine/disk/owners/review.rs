@@ -64,7 +64,7 @@ impl Engine {
     pub(in crate::engine) fn load_stand_ins(&mut self) -> Result<(), Fatal> {
         if self.disk.owners.accounts.may_change() {
             self.disk.owners.stand_ins =
-                StandIns::load(&self.disk.state.dir()?, self.lifecycle.cut.is_some())?;
+                StandIns::load(&self.disk.state.dir()?, self.lifecycle.outage.is_some())?;
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Which numbers on this disk stand for which accounts of the log, where the rows cannot tell.
 //!
-//! A row lags behind its file during a correction, may be ahead of it after a power cut, and has no numbers for its ACL.
+//! A row lags behind its file during a correction, may be ahead of it after a power outage, and has no numbers for its ACL.
 //! So a correction is noted durably before it begins, and the note is dropped only when files and rows are synced.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,14 +60,14 @@ pub(in crate::engine) struct StandIns {
     /// Whether the rows are from a version that did not note its loans, and have not all been judged since.
     lacks_loans: bool,
     is_unsaved: bool,
-    /// Whether a power cut may have undone corrections that the rows show.
+    /// Whether a power outage may have undone corrections that the rows show.
     may_be_undone: bool,
     /// Says whether the finished corrections have reached the disk.
     sync: Option<Background<bool>>,
 }
 
 impl StandIns {
-    pub(super) fn load(state: &Dir, had_power_cut: bool) -> Result<Self, FolderError> {
+    pub(super) fn load(state: &Dir, had_outage: bool) -> Result<Self, FolderError> {
         // The loans follow the notes, where 0.5.0 does not look for anything.
         let whole: Option<(Notes, Loans)> = state_file::read(state, FILE).known()?.flatten();
         let lacks_loans = whole.is_none();
@@ -77,7 +77,7 @@ impl StandIns {
         };
         let has_corrections =
             !notes.owners.is_empty() || notes.listed.values().any(|it| it.len() > 1);
-        let may_be_undone = had_power_cut && has_corrections;
+        let may_be_undone = had_outage && has_corrections;
         Ok(Self {
             current: notes.clone(),
             durable: notes,
@@ -240,7 +240,7 @@ impl StandIns {
         meant
     }
 
-    /// Whether a power cut may have undone the correction that gave a file this list.
+    /// Whether a power outage may have undone the correction that gave a file this list.
     pub(in crate::engine) fn may_have_lost(&self, list: &AccessList<Principal>) -> bool {
         let is_kept = |kind, who: &Principal| {
             self.current
@@ -291,9 +291,9 @@ impl StandIns {
         }
         if self.is_unsaved {
             let saved = if self.lacks_loans {
-                state_file::save(state, FILE, &self.durable, Survives::PowerCut)
+                state_file::save(state, FILE, &self.durable, Survives::Outage)
             } else {
-                state_file::save(state, FILE, &(&self.durable, &self.loans), Survives::PowerCut)
+                state_file::save(state, FILE, &(&self.durable, &self.loans), Survives::Outage)
             };
             match saved {
                 Ok(()) => self.is_unsaved = false,

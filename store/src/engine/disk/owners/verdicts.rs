@@ -59,7 +59,7 @@ impl Verdicts {
         self.known.iter()
     }
 
-    /// Has a use looked up in this turn.
+    /// Has a use looked up in this pass.
     pub(super) fn open(&mut self, used: AccountUse) {
         self.open.insert(used);
         self.next_try_ms = 0;

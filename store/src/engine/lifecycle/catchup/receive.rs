@@ -167,8 +167,8 @@ impl Engine {
         if open != Some(self.incarnation) {
             return Ok(());
         }
-        if self.lifecycle.cut.is_some() {
-            self.end_cut_here()?;
+        if self.lifecycle.outage.is_some() {
+            self.end_outage_here()?;
             // After a kill, no entry would tell it again.
             self.index.checkpoint()?;
         }

@@ -3,7 +3,7 @@
 use pickbox_raft::core::ids::{LogPosition, NodeId};
 
 use crate::engine::fatal::Fatal;
-use crate::engine::lifecycle::catchup::sender::{PAGES_PER_TURN_MAX, PageRequest, StateSender};
+use crate::engine::lifecycle::catchup::sender::{PAGES_PER_PASS_MAX, PageRequest, StateSender};
 use crate::engine::peer_message::PeerMessage;
 use crate::engine::state::Engine;
 use crate::index::Cursor;
@@ -18,9 +18,9 @@ impl Engine {
         self.lifecycle.catchup.has_pages_to_send()
     }
 
-    /// Sends the pages of this turn, to one peer after the other.
+    /// Sends the pages of this pass, to one peer after the other.
     pub(in crate::engine) fn send_pages(&mut self) -> Result<(), Fatal> {
-        for _ in 0..PAGES_PER_TURN_MAX {
+        for _ in 0..PAGES_PER_PASS_MAX {
             let Some(to) = self.lifecycle.catchup.next_peer() else { return Ok(()) };
             self.answer_request(to)?;
         }

@@ -6,8 +6,8 @@ use crate::index::{Cursor, PAGE_BYTES_MAX, Snapshot};
 
 /// The approximate size of a page.
 pub(super) const PAGE_BYTES: usize = 512 * 1024;
-/// Pages sent in one turn of the engine. An entry waits for a transfer no longer than one page takes to be read.
-pub(super) const PAGES_PER_TURN_MAX: usize = 1;
+/// Pages sent in one pass of the engine. An entry waits for a transfer no longer than one page takes to be read.
+pub(super) const PAGES_PER_PASS_MAX: usize = 1;
 /// Pages sent in one tick of 100 ms: 20 MiB a second for all peers together.
 pub(in crate::engine) const PAGES_PER_TICK_MAX: usize = 4;
 /// Peers that may receive the state from this node at a time.
@@ -18,7 +18,7 @@ pub(in crate::engine) const SNAPSHOT_IDLE_MS: u64 = 30_000;
 /// may have to be followed by another.
 pub(in crate::engine) const HELD_LOG_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
-const _: () = assert!(PAGES_PER_TURN_MAX <= PAGES_PER_TICK_MAX);
+const _: () = assert!(PAGES_PER_PASS_MAX <= PAGES_PER_TICK_MAX);
 const _: () = assert!(PAGE_BYTES <= PAGE_BYTES_MAX);
 
 /// A peer's request for a page.

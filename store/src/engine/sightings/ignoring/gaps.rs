@@ -96,7 +96,7 @@ impl Engine {
         }
         // The index has the search after a loss, which version 0.5.0 could not read here.
         let all: Vec<_> = gaps.all.iter().filter(|it| it.pinning != Pinning::Unvouched).collect();
-        let save = |dir| state_file::save(&dir, GAPS_FILE, &all, Survives::PowerCut);
+        let save = |dir| state_file::save(&dir, GAPS_FILE, &all, Survives::Outage);
         match self.disk.state.dir().map_err(Into::into).and_then(save) {
             Ok(()) => self.sightings.ignoring.gaps.is_unsaved = false,
             Err(error) if self.may_log() => log::error!("event=pins_not_saved error=\"{error}\""),

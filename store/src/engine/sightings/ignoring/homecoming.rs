@@ -357,7 +357,7 @@ impl Engine {
         Ok(true)
     }
 
-    /// Makes sure that a file will be ignored in its new directory, also after a power cut.
+    /// Makes sure that a file will be ignored in its new directory, also after a power outage.
     pub(super) fn pin_in_target(&mut self, name: &Name, from: LocalId, to: LocalId) -> Placing<()> {
         if let Some((directory, name, pin)) = self.pin_for_target(name, from, to)? {
             self.sightings.ignoring.pins.insert(directory, name, pin);

@@ -14,9 +14,9 @@ use crate::placed::Placed;
 
 /// The copy in staging. A start removes it, like any draft.
 const STAGED: &str = "t.draft.untracked";
-/// The bytes of one read, and the reads of one turn.
+/// The bytes of one read, and the reads of one pass.
 const PIECE_BYTES: u64 = 1 << 20;
-const PIECES_PER_TURN: usize = 16;
+const PIECES_PER_PASS: usize = 16;
 
 /// A version that is still to be copied.
 #[derive(Debug)]
@@ -72,7 +72,7 @@ impl Engine {
 
     /// Copies a few pieces. A failure only costs this node's copy.
     pub(in crate::engine) fn copy_last_versions(&mut self) -> Result<(), Fatal> {
-        for _ in 0..PIECES_PER_TURN {
+        for _ in 0..PIECES_PER_PASS {
             let versions = &mut self.sightings.ignoring.last_versions;
             let mut copying = match versions.copying.take() {
                 Some(copying) => copying,

@@ -74,7 +74,7 @@ impl Engine {
         let state = self.disk.state.dir();
         trails.save_with(|trails| {
             state.is_ok_and(|dir| {
-                state_file::save(&dir, TRAILS_FILE, trails, Survives::PowerCut).is_ok()
+                state_file::save(&dir, TRAILS_FILE, trails, Survives::Outage).is_ok()
             })
         })
     }
@@ -87,8 +87,8 @@ impl Engine {
             return self.save_gaps();
         }
         let save = |dir| {
-            state_file::save(&dir, PATHS_FILE, pins.paths(), Survives::PowerCut)?;
-            state_file::save(&dir, PINS_FILE, pins, Survives::PowerCut)
+            state_file::save(&dir, PATHS_FILE, pins.paths(), Survives::Outage)?;
+            state_file::save(&dir, PINS_FILE, pins, Survives::Outage)
         };
         match self.disk.state.dir().map_err(Into::into).and_then(save) {
             Ok(()) => {

@@ -1,12 +1,12 @@
-//! Collects the facts about a suspect file for [`CutTimes::is_edit`].
+//! Collects the facts about a suspect file for [`OutageTimes::is_edit`].
 
 use pickbox_raft::core::ids::Index as LogIndex;
 
-use super::cut_matching::STATES_MAX;
+use super::outage_matching::STATES_MAX;
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::VERSIONS_MAX;
-use crate::engine::lifecycle::cut_matching::CutSpan;
-use crate::engine::lifecycle::cut_verdict::{CutTimes, Difference, Placement};
+use crate::engine::lifecycle::outage_matching::OutageSpan;
+use crate::engine::lifecycle::outage_verdict::{Difference, OutageTimes, Placement};
 use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::state::Engine;
 use crate::folder::{Found, Kind};
@@ -18,25 +18,26 @@ use crate::reconcile::{Agreed, View};
 use crate::record::{Body, FileId};
 use crate::time::Time;
 
-/// The row of the engine's table with the time of the last journal write before the last power cut.
-const CUT_LAST_WRITE: &str = "cut-last-write";
+/// The row of the engine's table with the time of the last journal write before the last power outage.
+const OUTAGE_LAST_WRITE: &str = "cut-last-write";
 
 impl Engine {
-    /// Stores when the run before a power cut last wrote its journal: later runs write theirs.
+    /// Stores when the run before a power outage last wrote its journal: later runs write theirs.
     pub(super) fn note_last_write(&mut self) -> Result<(), Fatal> {
         let written = self.rows.former_written();
         let bytes = postcard::to_allocvec(&written).map_err(|_| Fatal::Encode)?;
-        self.set_meta(CUT_LAST_WRITE, &bytes)
+        self.set_meta(OUTAGE_LAST_WRITE, &bytes)
     }
 
-    /// The times of the power cut that was detected at `detected`. Without a journal, no change counts as later.
-    pub(super) fn cut_times(&self, detected: Time) -> Result<CutTimes, Fatal> {
-        let stored = self.meta(CUT_LAST_WRITE)?.and_then(|bytes| postcard::from_bytes(&bytes).ok());
+    /// The times of the power outage that was detected at `detected`. Without a journal, no change counts as later.
+    pub(super) fn outage_times(&self, detected: Time) -> Result<OutageTimes, Fatal> {
+        let stored =
+            self.meta(OUTAGE_LAST_WRITE)?.and_then(|bytes| postcard::from_bytes(&bytes).ok());
         let now = wall_time(&self.disk.folder);
         let uptime = self.disk.folder.root().uptime_secs();
         let boot = uptime.map(|secs| Time { secs: now.secs.saturating_sub(secs), ..now });
         let is_ordered = self.disk.folder.root().is_ordered_with(&self.disk.state.dir()?);
-        Ok(CutTimes {
+        Ok(OutageTimes {
             last_write: stored.flatten().unwrap_or(detected),
             detected,
             boot,
@@ -44,14 +45,14 @@ impl Engine {
         })
     }
 
-    /// Whether a user, and not the power cut, made a row differ from `file` in the log.
-    pub(super) fn is_edit_despite_cut(
+    /// Whether a user, and not the power outage, made a row differ from `file` in the log.
+    pub(super) fn is_edit_despite_outage(
         &mut self,
         row: &Placed,
         file: FileId,
     ) -> Result<bool, Fatal> {
-        let Some(detected) = self.lifecycle.cut_time else { return Ok(false) };
-        let times = self.cut_times(detected)?;
+        let Some(detected) = self.lifecycle.outage_time else { return Ok(false) };
+        let times = self.outage_times(detected)?;
         if !row.is_seen_directory()
             && row.seen.as_ref().is_some_and(|it| times.is_written_since(&it.stat))
         {
@@ -84,7 +85,7 @@ impl Engine {
         let mtime = seen.attributes().mtime;
         let versions = self.index.newest_history(&HistoryFilter::File(file), VERSIONS_MAX)?;
         // A later version may have the time of a user's write by chance.
-        let over = self.cut_over()?.unwrap_or(LogIndex::MAX);
+        let over = self.outage_over()?.unwrap_or(LogIndex::MAX);
         let has_old_time = base.is_some_and(|view| view.attributes.mtime == mtime)
             || self
                 .index
@@ -101,12 +102,14 @@ impl Engine {
     }
 
     /// Whether a file has the bytes and the time of one that the log has moved, replaced or deleted since the last
-    /// checkpoint. The cut may have undone that step, and so given the name back to the file that had it before.
-    /// A version that is younger than the cut does not count: it may be this very file, under a temporary name.
+    /// checkpoint. The outage may have undone that step, and so given the name back to the file that had it before.
+    /// A version that is younger than the outage does not count: it may be this very file, under a temporary name.
     /// This goes by content, for the renames that the exact past does not have.
     fn is_former_occupant(&self, seen: &Seen) -> Result<bool, Fatal> {
         let Some(Body::File { content, size: 1.. }) = seen.body else { return Ok(false) };
-        let Some(CutSpan { since, over, .. }) = self.lifecycle.cut_span else { return Ok(false) };
+        let Some(OutageSpan { since, over, .. }) = self.lifecycle.outage_span else {
+            return Ok(false);
+        };
         let mtime = seen.attributes().mtime;
         for holder in self.index.holders_of_content(content, VERSIONS_MAX)? {
             let record = self.index.record(holder)?.filter(|it| it.made() <= over);
@@ -137,7 +140,7 @@ impl Engine {
     /// Whether the log had the present state of a row's file once before since the last checkpoint, as after a rename
     /// and back. The row may be of that time, and the disk of any moment between.
     fn may_be_from_before(&self, row: &Placed) -> Result<bool, Fatal> {
-        let (Some(span), Some(base)) = (self.lifecycle.cut_span, &row.base) else {
+        let (Some(span), Some(base)) = (self.lifecycle.outage_span, &row.base) else {
             return Ok(false);
         };
         let Some(now) = self.index.record(base.id)?.map(FileState::from) else { return Ok(false) };

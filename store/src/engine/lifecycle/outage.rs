@@ -1,4 +1,4 @@
-//! A power cut that ended the last run, as stored in the index.
+//! A power outage that ended the last run, as stored in the index.
 
 use pickbox_raft::core::ids::Index as LogIndex;
 use serde::{Deserialize, Serialize};
@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 use crate::record::FileId;
 use crate::time::Time;
 
-/// A power cut, from the start that detects it until all files that it may have damaged are checked.
+/// A power outage, from the start that detects it until all files that it may have damaged are checked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::engine) struct PowerCut {
+pub(in crate::engine) struct Outage {
     /// Files that the log changed after this entry are suspect; `None` once they are all in `left`.
     pub(in crate::engine) since: Option<LogIndex>,
     /// When it was detected.

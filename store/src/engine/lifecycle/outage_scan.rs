@@ -1,15 +1,15 @@
-//! The order of a start after a power cut: scan, judge once, then work.
+//! The order of a start after a power outage: scan, judge once, then work.
 //!
 //! The rows may be older or newer than the disk. So nothing is placed or proposed until the first scan has ended, and
 //! the scan only records: a row follows its inode, and one that is not found stays missing. Then each row that differs
-//! is [matched](super::cut_matching) and compared. What could not be read is judged when it is found, and keeps the cut
+//! is [matched](super::outage_matching) and compared. What could not be read is judged when it is found, and keeps the outage
 //! open until then.
 
 use pickbox_raft::core::ids::Index as LogIndex;
 
 use crate::engine::fatal::Fatal;
-use crate::engine::lifecycle::cut_matching::CutSpan;
-use crate::engine::lifecycle::power_cut::PowerCut;
+use crate::engine::lifecycle::outage::Outage;
+use crate::engine::lifecycle::outage_matching::OutageSpan;
 use crate::engine::pending::Look;
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::sightings::owed_walk::Walk;
@@ -20,18 +20,20 @@ use crate::observation::Hint;
 use crate::placed::{LocalId, Placed};
 
 impl Engine {
-    /// Whether the scan after a power cut has yet to end.
+    /// Whether the scan after a power outage has yet to end.
     pub(in crate::engine) fn is_recovering(&self) -> bool {
-        self.lifecycle.cut.is_some() && !self.has_scanned()
+        self.lifecycle.outage.is_some() && !self.has_scanned()
     }
 
-    /// The log is applied: notes what an open power cut may have undone.
-    pub(super) fn begin_scan_after_cut(&mut self) -> Result<(), Fatal> {
-        let Some(PowerCut { since, left, time }) = self.lifecycle.cut.clone() else {
+    /// The log is applied: notes what an open power outage may have undone.
+    pub(super) fn begin_scan_after_outage(&mut self) -> Result<(), Fatal> {
+        let Some(Outage { since, left, time }) = self.lifecycle.outage.clone() else {
             return Ok(());
         };
-        let (over, times) = (self.cut_over()?.unwrap_or(LogIndex::MAX), self.cut_times(time)?);
-        self.lifecycle.cut_span = self.cut_floor()?.map(|since| CutSpan { since, over, times });
+        let (over, times) =
+            (self.outage_over()?.unwrap_or(LogIndex::MAX), self.outage_times(time)?);
+        self.lifecycle.outage_span =
+            self.outage_floor()?.map(|since| OutageSpan { since, over, times });
         self.forget_undone_evictions()?;
         left.into_iter().try_for_each(|id| self.mark_suspect(id))?;
         since.map_or(Ok(()), |since| self.find_suspects(since))
@@ -73,7 +75,7 @@ impl Engine {
     }
 
     /// The scan has ended: judges all rows that wait, each after its directory.
-    pub(super) fn judge_after_cut(&mut self) -> Result<(), Fatal> {
+    pub(super) fn judge_after_outage(&mut self) -> Result<(), Fatal> {
         // What is damaged may be of any entry, so no wait passes it.
         self.inbound.unplaced.begin(LogIndex::ZERO);
         self.recheck_unnamed_rows()?;
@@ -99,7 +101,7 @@ impl Engine {
         // An ignore file that is matched may pin the entries beside it, so all are matched before any is read or sent.
         for &(_, id) in &rows {
             if let Some(mut row) = self.row(id)? {
-                self.match_after_cut(id, &mut row)?;
+                self.match_after_outage(id, &mut row)?;
             }
         }
         // A look that has to be repeated may find more, too.
@@ -113,7 +115,7 @@ impl Engine {
         row.is_seen_directory() && self.is_suspect(row)
     }
 
-    /// Whether a walk has reached all places where the cut may have left something. If the last of them has just come
+    /// Whether a walk has reached all places where the outage may have left something. If the last of them has just come
     /// within reach, this asks for that walk.
     pub(super) fn has_scanned_all(&mut self) -> Result<bool, Fatal> {
         let is_hindered = self.has_unreached_entries()?;

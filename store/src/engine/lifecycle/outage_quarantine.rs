@@ -1,9 +1,9 @@
-//! What a power cut leaves in quarantine: entries without their rows, and rows without their entries.
+//! What a power outage leaves in quarantine: entries without their rows, and rows without their entries.
 
 use pickbox_raft::core::ids::Index as LogIndex;
 
-use super::cut_matching::CutSpan;
-use super::cut_verdict::Placement;
+use super::outage_matching::OutageSpan;
+use super::outage_verdict::Placement;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::displaced::former_file;
 use crate::engine::state::Engine;
@@ -18,7 +18,7 @@ impl Engine {
     /// Gives an evicted directory its row again, and returns whether the name is that of one. It would return to the
     /// folder as a user's otherwise, and its entries would count as deleted.
     pub(super) fn reclaim_evicted(&mut self, name: &Name) -> Result<bool, Fatal> {
-        let (Some(_), Some(file)) = (&self.lifecycle.cut, former_file(name)) else {
+        let (Some(_), Some(file)) = (&self.lifecycle.outage, former_file(name)) else {
             return Ok(false);
         };
         let found = self.disk.quarantine.look(name).known()?;
@@ -65,10 +65,14 @@ impl Engine {
         Ok(())
     }
 
-    /// Whether a displaced file is a former version whose move into the history a power cut has undone, whole or torn.
+    /// Whether a displaced file is a former version whose move into the history a power outage has undone, whole or torn.
     /// As an edit, it would replace the current version on all nodes.
-    pub(in crate::engine) fn is_left_by_cut(&self, row: &Placed, now: Stat) -> Result<bool, Fatal> {
-        let (Some(span), Some(seen)) = (self.lifecycle.cut_span, &row.seen) else {
+    pub(in crate::engine) fn is_left_by_outage(
+        &self,
+        row: &Placed,
+        now: Stat,
+    ) -> Result<bool, Fatal> {
+        let (Some(span), Some(seen)) = (self.lifecycle.outage_span, &row.seen) else {
             return Ok(false);
         };
         let Some(file) = row.base.as_ref().map(|it| it.id).or_else(|| former_file(&row.name))
@@ -83,7 +87,7 @@ impl Engine {
         }
         let seen = seen.clone().with_stat(now);
         // It may have left the folder before the last checkpoint.
-        let span = CutSpan { since: LogIndex::ZERO, ..span };
+        let span = OutageSpan { since: LogIndex::ZERO, ..span };
         let mut states = self.versions_in(span, &HistoryFilter::File(file))?;
         if self.index.record(file)?.is_some_and(|it| it.made() <= span.over) {
             states.extend(self.present_state(Some(file))?);

@@ -1,15 +1,15 @@
-//! Recognises the entries that this node had from the log before a power cut, whatever became of their rows.
+//! Recognises the entries that this node had from the log before a power outage, whatever became of their rows.
 //!
 //! An entry whose name and modification time the log had since the last checkpoint, and that has not changed since the
-//! cut, is that state of the log. A directory has no such time, so its entries decide. The row becomes
+//! outage, is that state of the log. A directory has no such time, so its entries decide. The row becomes
 //! [superseded](crate::placed::RowState::Superseded): it is moved, replaced or removed, and never sent. Bytes play no
-//! part, since the cut may have torn them.
+//! part, since the outage may have torn them.
 
 use std::collections::BTreeSet;
 
 use pickbox_raft::core::ids::Index as LogIndex;
 
-use super::cut_verdict::{CutTimes, Placement};
+use super::outage_verdict::{OutageTimes, Placement};
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::out_of_sight::file_of_temporary;
 use crate::engine::lifecycle::adoption::{VERSIONS_MAX, deleted_id};
@@ -24,25 +24,25 @@ use crate::reconcile::{Base, View};
 use crate::record::{Attributes, Body, FileId};
 use crate::time::Time;
 
-/// The most states of one name that are read. The oldest come first, and those are the ones from before the cut.
+/// The most states of one name that are read. The oldest come first, and those are the ones from before the outage.
 pub(super) const STATES_MAX: usize = 65_536;
 /// The most files or directories that are followed for one name.
 const HOLDERS_MAX: usize = 256;
 /// The entries by which a directory is recognised.
 const WITNESSES_MAX: usize = 64;
 
-/// The entries of the log that a power cut may have undone on this disk.
+/// The entries of the log that a power outage may have undone on this disk.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct CutSpan {
+pub(super) struct OutageSpan {
     /// The last one before them.
     pub(super) since: LogIndex,
     /// The last one of them.
     pub(super) over: LogIndex,
-    pub(super) times: CutTimes,
+    pub(super) times: OutageTimes,
 }
 
-impl CutSpan {
-    /// Whether an entry may have come to its name before the cut. New entries in a directory say nothing about that.
+impl OutageSpan {
+    /// Whether an entry may have come to its name before the outage. New entries in a directory say nothing about that.
     fn covers(&self, stat: &Stat, placement: Placement) -> bool {
         let has_new_entries = stat.kind == Kind::Directory
             && stat.ctime == stat.mtime
@@ -63,7 +63,7 @@ pub(super) struct LoggedFile {
 }
 
 impl LoggedFile {
-    /// Whether a cut can have left an entry of it. A cut makes no file longer.
+    /// Whether an outage can have left an entry of it. An outage makes no file longer.
     pub(super) fn explains(&self, seen: &Seen) -> bool {
         let has_time = seen.attributes().mtime == self.attributes.mtime;
         seen.has_kind_of(&self.body)
@@ -76,13 +76,13 @@ impl LoggedFile {
 }
 
 impl Engine {
-    /// Bases a row on the state of the log that a power cut has left at its name, if there is one.
-    pub(in crate::engine) fn match_after_cut(
+    /// Bases a row on the state of the log that a power outage has left at its name, if there is one.
+    pub(in crate::engine) fn match_after_outage(
         &mut self,
         id: LocalId,
         row: &mut Placed,
     ) -> Result<(), Fatal> {
-        let Some(state) = self.state_left_by_cut(id, row)? else { return Ok(()) };
+        let Some(state) = self.state_left_by_outage(id, row)? else { return Ok(()) };
         let LoggedFile { file, body, attributes } = state;
         let view = View {
             attributes: agreed_attributes(attributes, &body, self.disk.owners.rule),
@@ -129,12 +129,12 @@ impl Engine {
     }
 
     /// That state; `None` if a user made the entry, or its base explains it already.
-    fn state_left_by_cut(
+    fn state_left_by_outage(
         &mut self,
         id: LocalId,
         row: &Placed,
     ) -> Result<Option<LoggedFile>, Fatal> {
-        let (Some(span), Some(seen)) = (self.lifecycle.cut_span, &row.seen) else {
+        let (Some(span), Some(seen)) = (self.lifecycle.outage_span, &row.seen) else {
             return Ok(None);
         };
         if row.parent == LocalId::QUARANTINE || !span.covers(&seen.stat, Placement::Unknown) {
@@ -198,7 +198,7 @@ impl Engine {
     /// there are any.
     fn likeliest_directory(
         &self,
-        span: CutSpan,
+        span: OutageSpan,
         id: LocalId,
         states: Vec<LoggedFile>,
     ) -> Result<Option<LoggedFile>, Fatal> {
@@ -248,7 +248,7 @@ impl Engine {
     }
 
     /// The directories of the log that the row of a directory may be: several may have had its path.
-    fn directories_at(&self, span: CutSpan, mut id: LocalId) -> Result<BTreeSet<FileId>, Fatal> {
+    fn directories_at(&self, span: OutageSpan, mut id: LocalId) -> Result<BTreeSet<FileId>, Fatal> {
         let mut rows = Vec::new();
         while rows.len() < DEPTH_MAX
             && let Some(row) = self.row(id)?
@@ -270,7 +270,7 @@ impl Engine {
     /// What a directory had under a name during the span, the newest first.
     fn states_at(
         &self,
-        span: CutSpan,
+        span: OutageSpan,
         directory: FileId,
         name: &Name,
     ) -> Result<Vec<LoggedFile>, Fatal> {
@@ -296,7 +296,7 @@ impl Engine {
     /// The versions in the history that were current during the span.
     pub(super) fn versions_in(
         &self,
-        span: CutSpan,
+        span: OutageSpan,
         filter: &HistoryFilter<'_>,
     ) -> Result<Vec<LoggedFile>, Fatal> {
         let versions = self.index.newest_history(filter, VERSIONS_MAX)?.into_iter();

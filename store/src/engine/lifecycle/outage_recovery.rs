@@ -1,16 +1,16 @@
-//! Repairs the damage of a power cut.
+//! Repairs the damage of a power outage.
 //!
-//! A power cut may lose renames and bytes that were never synced, of placed files and of the journal. It is detected by
+//! A power outage may lose renames and bytes that were never synced, of placed files and of the journal. It is detected by
 //! another boot or mount without the mark of a clean stop. Then the files that the log changed since the last
-//! checkpoint are *suspect*. If one differs from the agreed version, and that is no user's edit (see `cut_verdict`), the
-//! agreed version is placed again, and the damaged file goes to the history. The power cut is stored in the index until
-//! no file is suspect, so that a kill or another power cut during the repair does no harm.
+//! checkpoint are *suspect*. If one differs from the agreed version, and that is no user's edit (see `outage_verdict`), the
+//! agreed version is placed again, and the damaged file goes to the history. The power outage is stored in the index until
+//! no file is suspect, so that a kill or another power outage during the repair does no harm.
 
 use pickbox_raft::core::ids::{Incarnation, Index as LogIndex};
 
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::was_there;
-use crate::engine::lifecycle::power_cut::PowerCut;
+use crate::engine::lifecycle::outage::Outage;
 use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::row_view::Actual;
 use crate::engine::state::Engine;
@@ -20,84 +20,84 @@ use crate::reconcile::Base;
 use crate::record::{Body, FileId};
 use crate::time::Time;
 
-/// The row of the engine's table with the run that detected the last power cut.
-const CUT_NOTICED_BY: &str = "cut-noticed-by";
+/// The row of the engine's table with the run that detected the last power outage.
+const OUTAGE_NOTICED_BY: &str = "cut-noticed-by";
 /// The row with the entry that opened that run.
-const CUT_OVER: &str = "cut-over";
-/// The row with the last entry that the disk was known to show before the cut.
-const CUT_FLOOR: &str = "cut-floor";
+const OUTAGE_OVER: &str = "cut-over";
+/// The row with the last entry that the disk was known to show before the outage.
+const OUTAGE_FLOOR: &str = "cut-floor";
 
 impl Engine {
-    /// Detects that the last run ended by a power cut, which may have lost the contents of the page cache.
-    pub(super) fn detect_power_cut(&mut self) -> Result<(), Fatal> {
+    /// Detects that the last run ended by a power outage, which may have lost the contents of the page cache.
+    pub(super) fn detect_outage(&mut self) -> Result<(), Fatal> {
         let now = crate::folder::mount_identity(self.disk.folder.root());
         let floor = self.meta("floor")?;
         self.lifecycle.checkpoint.floor =
             floor.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default();
         let mark = self.meta("mark")?;
-        self.lifecycle.cut = self.open_cut()?;
+        self.lifecycle.outage = self.open_outage()?;
         if mark.as_deref() == Some(now.as_bytes()) {
             // The last run was killed. What it placed is in the page cache, and only that run knew which files those are.
             self.lifecycle.unsynced.insert_all();
         } else if mark.is_some_and(|mark| mark != b"clean") {
             let time = wall_time(&self.disk.folder);
             let floor = self.lifecycle.checkpoint.floor.index;
-            let first = self.cut_floor()?.map_or(floor, |earlier| earlier.min(floor));
-            self.set_cut_entry(CUT_FLOOR, first, time)?;
-            let former = self.lifecycle.cut.take();
+            let first = self.outage_floor()?.map_or(floor, |earlier| earlier.min(floor));
+            self.set_outage_entry(OUTAGE_FLOOR, first, time)?;
+            let former = self.lifecycle.outage.take();
             let earlier = former.as_ref().and_then(|former| former.since);
             let since = Some(earlier.map_or(floor, |earlier| earlier.min(floor)));
             let left = former.map_or_else(Vec::new, |former| former.left);
-            self.note_cut(PowerCut { since, time, left })?;
+            self.note_outage(Outage { since, time, left })?;
             let run = self.incarnation.get().to_be_bytes();
-            self.set_meta(CUT_NOTICED_BY, &run)?;
-            self.drop_meta(CUT_OVER)?;
+            self.set_meta(OUTAGE_NOTICED_BY, &run)?;
+            self.drop_meta(OUTAGE_OVER)?;
             self.note_last_write()?;
         }
-        if let Some(PowerCut { since, time, left }) = &self.lifecycle.cut {
-            self.lifecycle.cut_time = Some(*time);
+        if let Some(Outage { since, time, left }) = &self.lifecycle.outage {
+            self.lifecycle.outage_time = Some(*time);
             let since = since.map_or(String::from("-"), |since| since.to_string());
             log::warn!("event=power_cut changed_since={since} left={}", left.len());
         }
         self.set_meta("mark", now.as_bytes())
     }
 
-    /// The folder is adopted, which covers any damage of a power cut. No checkpoint vouches for its files.
-    pub(super) fn forget_power_cuts(&mut self) -> Result<(), Fatal> {
+    /// The folder is adopted, which covers any damage of a power outage. No checkpoint vouches for its files.
+    pub(super) fn forget_outages(&mut self) -> Result<(), Fatal> {
         self.lifecycle.unsynced.insert_all();
         ["mark", "cut", "floor"].into_iter().try_for_each(|row| self.drop_meta(row))
     }
 
-    /// The log opened a run of this node. If that run detected the power cut, or is the present one, later entries did
-    /// not exist at the time of the cut.
-    pub(in crate::engine) fn note_end_of_cut(
+    /// The log opened a run of this node. If that run detected the power outage, or is the present one, later entries did
+    /// not exist at the time of the outage.
+    pub(in crate::engine) fn note_end_of_outage(
         &mut self,
         incarnation: Incarnation,
     ) -> Result<(), Fatal> {
         let run = incarnation.get().to_be_bytes();
-        if self.lifecycle.cut.is_some()
+        if self.lifecycle.outage.is_some()
             && (incarnation == self.incarnation
-                || self.meta(CUT_NOTICED_BY)?.as_deref() == Some(run.as_slice()))
+                || self.meta(OUTAGE_NOTICED_BY)?.as_deref() == Some(run.as_slice()))
         {
-            self.end_cut_here()?;
+            self.end_outage_here()?;
         }
         Ok(())
     }
 
-    /// Notes that the entries after the applied ones did not exist at the time of the cut, unless an earlier end is known.
-    pub(super) fn end_cut_here(&mut self) -> Result<(), Fatal> {
-        if let Some(PowerCut { time, .. }) = self.lifecycle.cut
-            && self.cut_over()?.is_none()
+    /// Notes that the entries after the applied ones did not exist at the time of the outage, unless an earlier end is known.
+    pub(super) fn end_outage_here(&mut self) -> Result<(), Fatal> {
+        if let Some(Outage { time, .. }) = self.lifecycle.outage
+            && self.outage_over()?.is_none()
         {
-            self.set_cut_entry(CUT_OVER, self.index.position().index, time)?;
+            self.set_outage_entry(OUTAGE_OVER, self.index.position().index, time)?;
         }
         Ok(())
     }
 
-    /// Marks the files as suspect that the log changed after the last checkpoint and before the power cut. Their rows
+    /// Marks the files as suspect that the log changed after the last checkpoint and before the power outage. Their rows
     /// may not match the bytes on the disk.
     pub(super) fn find_suspects(&mut self, floor: LogIndex) -> Result<(), Fatal> {
-        let over = self.cut_over()?.unwrap_or(LogIndex::MAX);
+        let over = self.outage_over()?.unwrap_or(LogIndex::MAX);
         for id in self.tables()?.ids()? {
             let Some(base) = self.row(id)?.and_then(|row| row.base) else { continue };
             // The log may have deleted such a file. Torn, it would come back as an edit.
@@ -123,25 +123,30 @@ impl Engine {
         }
     }
 
-    /// The last entry that existed when the power cut was detected.
-    pub(super) fn cut_over(&self) -> Result<Option<LogIndex>, Fatal> {
-        self.cut_entry(CUT_OVER)
+    /// The last entry that existed when the power outage was detected.
+    pub(super) fn outage_over(&self) -> Result<Option<LogIndex>, Fatal> {
+        self.outage_entry(OUTAGE_OVER)
     }
 
-    /// The last entry that no open power cut can have undone.
-    pub(super) fn cut_floor(&self) -> Result<Option<LogIndex>, Fatal> {
-        Ok(self.cut_entry(CUT_FLOOR)?.or(self.lifecycle.cut.as_ref().and_then(|cut| cut.since)))
+    /// The last entry that no open power outage can have undone.
+    pub(super) fn outage_floor(&self) -> Result<Option<LogIndex>, Fatal> {
+        Ok(self.outage_entry(OUTAGE_FLOOR)?.or(self
+            .lifecycle
+            .outage
+            .as_ref()
+            .and_then(|outage| outage.since)))
     }
 
-    /// An entry that was stored for the open cut. Older releases store a later cut without replacing it.
-    fn cut_entry(&self, row: &str) -> Result<Option<LogIndex>, Fatal> {
+    /// An entry that was stored for the open outage. Older releases store a later outage without replacing it.
+    fn outage_entry(&self, row: &str) -> Result<Option<LogIndex>, Fatal> {
         let stored = self.meta(row)?.and_then(|bytes| postcard::from_bytes(&bytes).ok());
-        let known = stored
-            .filter(|(_, time)| self.lifecycle.cut.as_ref().is_some_and(|cut| cut.time == *time));
+        let known = stored.filter(|(_, time)| {
+            self.lifecycle.outage.as_ref().is_some_and(|outage| outage.time == *time)
+        });
         Ok(known.map(|(index, _)| index))
     }
 
-    fn set_cut_entry(&mut self, row: &str, index: LogIndex, time: Time) -> Result<(), Fatal> {
+    fn set_outage_entry(&mut self, row: &str, index: LogIndex, time: Time) -> Result<(), Fatal> {
         self.set_meta(row, &postcard::to_allocvec(&(index, time)).map_err(|_| Fatal::Encode)?)
     }
 
@@ -152,7 +157,7 @@ impl Engine {
         let Some(local) = self.row_of(id)? else { return Ok(()) };
         let Some(mut row) = self.row(local)? else { return Ok(()) };
         if let Some(seen) = &mut row.seen {
-            // Links and directories too: if the cut removed one, it must not count as deleted.
+            // Links and directories too: if the outage removed one, it must not count as deleted.
             seen.body = None;
         }
         if row.state() == RowState::Evicted {
@@ -166,7 +171,7 @@ impl Engine {
         Ok(())
     }
 
-    /// The file of the log that a row was before a power cut damaged it; `None` if the row is an edit.
+    /// The file of the log that a row was before a power outage damaged it; `None` if the row is an edit.
     pub(in crate::engine) fn suspect(&mut self, row: &Placed) -> Result<Option<FileId>, Fatal> {
         let file = match &row.base {
             Some(base) => Some(base.id),
@@ -180,21 +185,23 @@ impl Engine {
             return Ok(None);
         }
         if self.lifecycle.suspects.remove(&file) {
-            return Ok((!self.is_edit_despite_cut(row, file)?).then_some(file));
+            return Ok((!self.is_edit_despite_outage(row, file)?).then_some(file));
         }
-        let (Some(cut), Some(seen)) = (self.lifecycle.cut_time, &row.seen) else { return Ok(None) };
-        if seen.stat.kind != Kind::File || seen.stat.size > 0 || seen.stat.ctime >= cut {
+        let (Some(outage), Some(seen)) = (self.lifecycle.outage_time, &row.seen) else {
+            return Ok(None);
+        };
+        if seen.stat.kind != Kind::File || seen.stat.size > 0 || seen.stat.ctime >= outage {
             return Ok(None);
         }
         let agreed = self.index.record(file)?.map(|record| record.body);
         let is_emptied = matches!(agreed, Some(Body::File { size, .. }) if size > 0);
-        Ok((is_emptied && !self.is_edit_despite_cut(row, file)?).then_some(file))
+        Ok((is_emptied && !self.is_edit_despite_outage(row, file)?).then_some(file))
     }
 
-    /// Whether a power cut destroyed the only copy of a file, on the only node. Then the damaged file counts as its
+    /// Whether a power outage destroyed the only copy of a file, on the only node. Then the damaged file counts as its
     /// next version.
     pub(super) fn is_only_copy_lost(&self, file: FileId) -> Result<bool, Fatal> {
-        if self.lifecycle.cut.is_none() || !self.peers().is_empty() {
+        if self.lifecycle.outage.is_none() || !self.peers().is_empty() {
             return Ok(false);
         }
         let Some(Body::File { content, size }) = self.index.record(file)?.map(|it| it.body) else {
@@ -209,19 +216,21 @@ impl Engine {
 
     /// What the log has at the place of a file or symlink that has no base, and the time of no version.
     fn file_at_same_place(&self, row: &Placed) -> Result<Option<FileId>, Fatal> {
-        let (Some(cut), Some(seen)) = (&self.lifecycle.cut, &row.seen) else { return Ok(None) };
+        let (Some(outage), Some(seen)) = (&self.lifecycle.outage, &row.seen) else {
+            return Ok(None);
+        };
         let Some(parent) = self.file_of(row.parent)? else { return Ok(None) };
         let Some(file) = self.index.lookup(parent, &row.name)? else { return Ok(None) };
         let fits = match (seen.stat.kind, self.index.record(file)?.map(|record| record.body)) {
             (Kind::File, _) => true,
-            (Kind::Symlink, Some(Body::Symlink { .. })) => was_there(&seen.stat, cut.time),
+            (Kind::Symlink, Some(Body::Symlink { .. })) => was_there(&seen.stat, outage.time),
             _ => false,
         };
         Ok((fits && self.row_of(file)?.is_none()).then_some(file))
     }
 
     /// Whether the first scan is complete and no file is suspect any more.
-    pub(in crate::engine) fn is_cut_settled(&mut self) -> Result<bool, Fatal> {
+    pub(in crate::engine) fn is_outage_settled(&mut self) -> Result<bool, Fatal> {
         if !self.has_scanned() {
             return Ok(false);
         }
@@ -234,7 +243,7 @@ impl Engine {
         Ok(self.has_scanned_all()? && self.lifecycle.suspects.is_empty())
     }
 
-    /// Whether a row has yet to be judged after a power cut.
+    /// Whether a row has yet to be judged after a power outage.
     pub(in crate::engine) fn is_suspect(&self, row: &Placed) -> bool {
         row.base.as_ref().is_some_and(|base| self.lifecycle.suspects.contains(&base.id))
     }
@@ -260,7 +269,7 @@ impl Engine {
         Ok(self.row_at(parent, &record.name)?.is_some_and(|(_, row)| row.base.is_none()))
     }
 
-    /// Restores a file that a power cut damaged.
+    /// Restores a file that a power outage damaged.
     pub(in crate::engine) fn recover(
         &mut self,
         id: LocalId,
@@ -279,7 +288,7 @@ impl Engine {
     }
 
     fn is_renamed_since_floor(&self, file: FileId) -> Result<bool, Fatal> {
-        let both = self.index.record(file)?.zip(self.cut_floor()?);
+        let both = self.index.record(file)?.zip(self.outage_floor()?);
         Ok(both.is_some_and(|(record, floor)| record.named > floor))
     }
 
@@ -302,14 +311,14 @@ impl Engine {
         Ok(())
     }
 
-    /// The power cut that a former run detected, if its damage is not repaired yet.
-    pub(in crate::engine) fn open_cut(&self) -> Result<Option<PowerCut>, Fatal> {
+    /// The power outage that a former run detected, if its damage is not repaired yet.
+    pub(in crate::engine) fn open_outage(&self) -> Result<Option<Outage>, Fatal> {
         Ok(self.meta("cut")?.and_then(|bytes| postcard::from_bytes(&bytes).ok()))
     }
 
-    pub(in crate::engine) fn note_cut(&mut self, cut: PowerCut) -> Result<(), Fatal> {
-        let bytes = postcard::to_allocvec(&cut).map_err(|_| Fatal::Encode)?;
-        self.lifecycle.cut = Some(cut);
+    pub(in crate::engine) fn note_outage(&mut self, outage: Outage) -> Result<(), Fatal> {
+        let bytes = postcard::to_allocvec(&outage).map_err(|_| Fatal::Encode)?;
+        self.lifecycle.outage = Some(outage);
         self.set_meta("cut", &bytes)
     }
 }

@@ -1,7 +1,7 @@
-//! Tells the damage of a power cut from what a user did before the daemon started again.
+//! Tells the damage of a power outage from what a user did before the daemon started again.
 //!
-//! A cut only loses changes. It leaves an earlier state of a file, the file that had the name before, or a file that has
-//! the time of a version and not all of its bytes. It never gives a file a new modification time, nor a change time after the cut. The time of the cut is
+//! An outage only loses changes. It leaves an earlier state of a file, the file that had the name before, or a file that has
+//! the time of a version and not all of its bytes. It never gives a file a new modification time, nor a change time after the outage. The time of the outage is
 //! unknown, but the daemon writes its journal around each change of the folder: changes after the last write are a
 //! user's, apart from the one step that was under way.
 
@@ -11,12 +11,12 @@ use crate::time::Time;
 /// How long after its last journal write the daemon may have changed the folder.
 const LAST_STEP_SECS: i64 = 2;
 
-/// What is known about the time of a power cut.
+/// What is known about the time of a power outage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct CutTimes {
-    /// When the run before the cut last wrote its journal, as far as that reached the disk.
+pub(super) struct OutageTimes {
+    /// When the run before the outage last wrote its journal, as far as that reached the disk.
     pub(super) last_write: Time,
-    /// When a start noticed the cut.
+    /// When a start noticed the outage.
     pub(super) detected: Time,
     /// When this host booted.
     pub(super) boot: Option<Time>,
@@ -41,7 +41,7 @@ pub(super) enum Difference {
     Entry,
 }
 
-/// Whether the agreed version of a file had reached the disk before the cut, apart from its bytes.
+/// Whether the agreed version of a file had reached the disk before the outage, apart from its bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Placement {
     /// Its row says so, and the file system stores changes in order: the row cannot have survived alone.
@@ -49,7 +49,7 @@ pub(super) enum Placement {
     Unknown,
 }
 
-impl CutTimes {
+impl OutageTimes {
     /// Whether a difference is the work of a user; `changed` is the change time of the file, or of the nearest
     /// directory above it. In doubt new bytes are an edit, and anything else is damage, so that no content is lost.
     pub(super) fn is_edit(
@@ -68,7 +68,7 @@ impl CutTimes {
         }
     }
 
-    /// Whether the run before the cut can have made a change of this time.
+    /// Whether the run before the outage can have made a change of this time.
     pub(super) fn may_be_daemons(self, changed: Time, placement: Placement) -> bool {
         let is_late = if self.has_rebooted() {
             changed > self.last_step()
@@ -86,7 +86,7 @@ impl CutTimes {
         self.is_ordered && !self.has_rebooted() && born > self.last_write
     }
 
-    /// Whether a file was made, or written, when the cut was over. It is a user's even if a version has the same time.
+    /// Whether a file was made, or written, when the outage was over. It is a user's even if a version has the same time.
     pub(super) fn is_written_since(self, stat: &Stat) -> bool {
         let is_since = |time| time > self.latest() || self.is_after_reboot(time);
         is_since(stat.btime) || stat.mtime == stat.ctime && is_since(stat.ctime)
@@ -96,7 +96,7 @@ impl CutTimes {
         self.boot.is_some_and(|boot| self.last_write < boot)
     }
 
-    /// A time by which the cut was over. A host without a battery may boot with its clock behind.
+    /// A time by which the outage was over. A host without a battery may boot with its clock behind.
     fn latest(self) -> Time {
         if self.detected < self.last_write { self.last_step() } else { self.detected }
     }
@@ -105,7 +105,7 @@ impl CutTimes {
         Time { secs: self.last_write.secs.saturating_add(LAST_STEP_SECS), ..self.last_write }
     }
 
-    /// Whether the host has booted since the cut, and a time is after that.
+    /// Whether the host has booted since the outage, and a time is after that.
     fn is_after_reboot(self, time: Time) -> bool {
         self.boot.is_some_and(|boot| self.last_write < boot && boot <= time)
     }
@@ -124,24 +124,28 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn the_daemon_has_changed_nothing_since_the_reboot(boot in 0..400_i64, changed in 0..500_i64) {
-            let cut = CutTimes { last_write: at(100), detected: at(400), is_ordered: true, boot: Some(at(boot)) };
+            let outage = OutageTimes { last_write: at(100), detected: at(400), is_ordered: true, boot: Some(at(boot)) };
             let end = if boot > 100 { boot } else { 400 };
-            assert_eq!(cut.may_be_daemons(at(changed), Unknown), changed < end);
-            assert_eq!(cut.may_be_daemons(at(changed), Survived), changed < if boot > 100 { boot.min(103) } else { 101 });
-            assert_eq!(cut.is_born_later(at(changed)), boot <= 100 && changed > 100);
+            assert_eq!(outage.may_be_daemons(at(changed), Unknown), changed < end);
+            assert_eq!(outage.may_be_daemons(at(changed), Survived), changed < if boot > 100 { boot.min(103) } else { 101 });
+            assert_eq!(outage.is_born_later(at(changed)), boot <= 100 && changed > 100);
         }
     }
 
     #[test]
     fn a_clock_that_is_behind_makes_no_old_change_a_users() {
-        let cut =
-            CutTimes { last_write: at(100), detected: at(20), is_ordered: true, boot: Some(at(0)) };
-        assert!(cut.may_be_daemons(at(99), Unknown) && !cut.may_be_daemons(at(103), Unknown));
+        let outage = OutageTimes {
+            last_write: at(100),
+            detected: at(20),
+            is_ordered: true,
+            boot: Some(at(0)),
+        };
+        assert!(outage.may_be_daemons(at(99), Unknown) && !outage.may_be_daemons(at(103), Unknown));
     }
 
     #[test]
-    fn only_what_a_cut_can_have_done_is_damage() {
-        let cut = CutTimes {
+    fn only_what_an_outage_can_have_done_is_damage() {
+        let outage = OutageTimes {
             last_write: at(100),
             detected: at(400),
             is_ordered: true,
@@ -163,10 +167,10 @@ mod tests {
             (Entry, 101, Survived, true),
             (Entry, 300, Unknown, false),
         ] {
-            let found = cut.is_edit(difference, at(changed), placement);
+            let found = outage.is_edit(difference, at(changed), placement);
             assert_eq!(found, is_edit, "{difference:?} at {changed}, {placement:?}");
         }
-        let remounted = CutTimes { boot: Some(at(10)), ..cut };
+        let remounted = OutageTimes { boot: Some(at(10)), ..outage };
         assert!(!remounted.is_edit(Emptied(at(300)), at(300), Survived));
     }
 }
