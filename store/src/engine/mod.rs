@@ -11,7 +11,9 @@
 //!
 //! The state that all parts share has three owners, which do not know [`Engine`]: `rows` has the rows and their journal,
 //! `pending` the work that is pending for them, and `gates` says which halt stops which activity. The other state of a
-//! part is in its `mod.rs`. The steps are methods of [`Engine`].
+//! part is in its `mod.rs`. The steps are methods of [`Engine`], and `pass` has their order.
+//!
+//! `cuts` and `lag` are machines of their own, which do not know it either. Each has one adapter.
 
 mod clients;
 mod clock;
@@ -38,6 +40,7 @@ mod lag_adapter;
 mod lifecycle;
 mod order;
 mod outbound;
+mod pass;
 mod past;
 mod peer_message;
 mod peers;

@@ -1,4 +1,4 @@
-//! The `apply` thread: takes events, then does the work that follows from them.
+//! The `apply` thread: takes events, then makes a [pass](super::pass) over the work that follows from them.
 
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::outbound::Outbound;
 use crate::engine::outbound::wall_clock::wall_time;
-use crate::engine::ports::{Answer, Channels, Event, Outgoing, Reached, Taken};
+use crate::engine::ports::{Channels, Event, Outgoing, Reached, Taken};
 use crate::engine::sightings::owed_walk::Walk;
 use crate::engine::state::Engine;
 use crate::name::RelPath;
@@ -64,7 +64,7 @@ impl Engine {
             if channels.stop.try_recv().is_ok() {
                 return Ok(());
             }
-            self.turn_sending(|engine| engine.send_outgoing(channels))?;
+            self.pass_sending(|engine| engine.send_outgoing(channels))?;
             self.send_outgoing(channels)?;
             if self.is_stalled() && !self.has_readers_to_serve() {
                 Self::rest(channels);
@@ -126,75 +126,6 @@ impl Engine {
             Event::Request(request) => self.request(request),
             Event::Synced(done) => self.synced(&done),
         }
-    }
-
-    /// Does the work that follows from the events: places files, sends proposals and answers requests.
-    ///
-    /// # Errors
-    /// As [`Self::run`].
-    pub fn pass(&mut self) -> Result<(), Fatal> {
-        self.turn_sending(|_| Ok(()))
-    }
-
-    /// A pass that calls `send` before the background work, so that an edit does not wait for a commit of the index.
-    fn turn_sending(
-        &mut self,
-        send: impl FnOnce(&mut Self) -> Result<(), Fatal>,
-    ) -> Result<(), Fatal> {
-        let is_full = self.has_to_stall();
-        self.ending_pass()?;
-        self.readers_pass()?;
-        self.end_database_writes(Duration::ZERO)?;
-        self.cuts_pass()?;
-        if is_full {
-            self.release_log();
-            self.refuse_writes_without_space();
-            self.give_up_reads(&Answer::NoSpace);
-            self.give_up_flushes(&Answer::NoSpace);
-            self.rejections_pass()?;
-            self.answer_change_polls();
-            self.waits_pass()?;
-            self.path_reports_pass();
-            self.peer_status_pass()?;
-            // Only a full disk is waited for. Other errors of the disk end the node.
-            return self.flush_journal();
-        }
-        self.end_adoption_policy();
-        self.raise_at_start()?;
-        self.answer_applied_reads()?;
-        if !self.is_raising_alone() {
-            self.ask_for_reads();
-        }
-        self.watch_databases();
-        self.retry_unread_rules()?;
-        self.place_all()?;
-        self.bring_ignored_home()?;
-        self.end_snapshots()?;
-        self.queue_large_transactions();
-        self.propose()?;
-        self.focus_watcher();
-        self.flush_journal()?;
-        send(self)?;
-        self.owners_pass()?;
-        self.tick()?;
-        self.bring_ignored_home()?;
-        self.send_pages()?;
-        self.fill_drafts()?;
-        self.restores_pass()?;
-        self.copy_last_versions()?;
-        self.folder_check_pass()?;
-        self.answer_change_polls();
-        self.save_carried();
-        self.flush_journal()?;
-        self.report_progress()?;
-        self.rejections_pass()?;
-        self.flushes_pass()?;
-        self.path_reports_pass();
-        self.peer_status_pass()?;
-        self.directory_times_pass()?;
-        self.lags_pass()?;
-        self.pending.end_pass();
-        self.waits_pass()
     }
 
     /// The messages since the last call. They must not be sent before the notes about them are in the journal: see
@@ -468,7 +399,7 @@ impl Engine {
         }
     }
 
-    fn tick(&mut self) -> Result<(), Fatal> {
+    pub(super) fn tick(&mut self) -> Result<(), Fatal> {
         if self.clock.now_ms < self.clock.next_tick_ms {
             return Ok(());
         }

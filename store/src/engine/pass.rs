@@ -1,0 +1,126 @@
+//! One pass of the loop: the work that follows from the events, in five phases.
+//!
+//! | phase | comes here because |
+//! |---|---|
+//! | [`Engine::follow_threads`] | programs are paused or locked out until it is done, and it needs no free space |
+//! | [`Engine::show_log`] | the proposal has to be compared with a disk that shows the log |
+//! | [`Engine::send_changes`] | an edit must not wait for anything that follows |
+//! | [`Engine::work_in_background`] | it may take long, for example to commit the index |
+//! | [`Engine::report`] | an answer is a promise about all that came before, which has to be in the journal |
+
+use std::time::Duration;
+
+use crate::engine::fatal::Fatal;
+use crate::engine::ports::Answer;
+use crate::engine::state::Engine;
+
+impl Engine {
+    /// Does the work that follows from the events: places files, sends proposals and answers requests.
+    ///
+    /// # Errors
+    /// As [`Self::run`].
+    pub fn pass(&mut self) -> Result<(), Fatal> {
+        self.pass_sending(|_| Ok(()))
+    }
+
+    /// The same, with a function that hands the messages over as soon as the proposal is among them.
+    pub(super) fn pass_sending(
+        &mut self,
+        hand_over: impl FnOnce(&mut Self) -> Result<(), Fatal>,
+    ) -> Result<(), Fatal> {
+        let is_full = self.has_to_stall();
+        self.follow_threads()?;
+        if is_full {
+            return self.answer_without_space();
+        }
+        self.show_log()?;
+        self.send_changes()?;
+        hand_over(self)?;
+        self.work_in_background()?;
+        self.report()
+    }
+
+    /// Takes up the work that others wait for: readers, writes into databases, and the pauses of services.
+    fn follow_threads(&mut self) -> Result<(), Fatal> {
+        self.ending_pass()?;
+        self.readers_pass()?;
+        self.end_database_writes(Duration::ZERO)?;
+        self.cuts_pass()
+    }
+
+    /// Makes the folder show the log.
+    fn show_log(&mut self) -> Result<(), Fatal> {
+        // The policy and the level decide what the rest of the pass may do.
+        self.end_adoption_policy();
+        self.raise_at_start()?;
+        // Reads need only the index, so they do not wait for the disk.
+        self.answer_applied_reads()?;
+        if !self.is_raising_alone() {
+            self.ask_for_reads();
+        }
+        self.watch_databases();
+        // Placing may replace an ignore file whose former rules were never read.
+        self.retry_unread_rules()?;
+        self.place_all()?;
+        // Their homes may have just been placed.
+        self.bring_ignored_home()
+    }
+
+    /// Proposes what the log lacks.
+    fn send_changes(&mut self) -> Result<(), Fatal> {
+        // Both add to what can be proposed.
+        self.end_snapshots()?;
+        self.queue_large_transactions();
+        self.propose()?;
+        // The proposal has made room in the outbox.
+        self.focus_watcher();
+        // A proposal must not be out before the note about it.
+        self.flush_journal()
+    }
+
+    /// Does a bounded share of each job that no edit waits for.
+    fn work_in_background(&mut self) -> Result<(), Fatal> {
+        self.owners_pass()?;
+        self.tick()?;
+        // The tick places files too.
+        self.bring_ignored_home()?;
+        self.send_pages()?;
+        self.fill_drafts()?;
+        self.restores_pass()?;
+        self.copy_last_versions()?;
+        self.folder_check_pass()
+    }
+
+    /// Tells the log and the clients how far this host is.
+    fn report(&mut self) -> Result<(), Fatal> {
+        self.answer_change_polls();
+        // The log drops the entries that are reported, so a restart must not need them.
+        self.save_carried();
+        self.flush_journal()?;
+        self.report_progress()?;
+        self.rejections_pass()?;
+        self.flushes_pass()?;
+        self.path_reports_pass();
+        self.peer_status_pass()?;
+        self.directory_times_pass()?;
+        self.lags_pass()?;
+        self.pending.end_pass();
+        // Last, because a wait is over only when the directories have their times.
+        self.waits_pass()
+    }
+
+    /// Answers the clients while the disk is full, and refuses what would need space.
+    fn answer_without_space(&mut self) -> Result<(), Fatal> {
+        self.release_log();
+        self.refuse_writes_without_space();
+        self.give_up_reads(&Answer::NoSpace);
+        self.give_up_flushes(&Answer::NoSpace);
+        self.rejections_pass()?;
+        self.answer_change_polls();
+        self.waits_pass()?;
+        self.path_reports_pass();
+        self.peer_status_pass()?;
+        // Only a full disk is waited for. Other errors of the disk end the node.
+        self.flush_journal()
+    }
+}
