@@ -113,12 +113,13 @@ mod tests {
         Some(at.join("::"))
     }
 
-    /// The owners of pending work, halts and rows can be read and tested without the engine.
+    /// The owners of pending work, halts and rows, and the machines of cuts and lag, can be read and tested without the
+    /// engine.
     #[test]
     fn the_owners_of_state_do_not_know_the_engine() {
         let imports = Imports::of_crate("store");
-        for owner in ["engine::pending", "engine::gates", "engine::rows"] {
-            let is_part = |module: &&String| module.starts_with(owner);
+        for owner in ["pending", "gates", "rows", "cuts", "lag"] {
+            let is_part = |module: &&String| module.split("::").take(2).eq(["engine", owner]);
             let parts: Vec<_> = imports.files.keys().filter(is_part).collect();
             assert!(!parts.is_empty(), "{owner} is not found");
             for part in parts {
