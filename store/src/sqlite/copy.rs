@@ -14,15 +14,16 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_types::sqlite::wal::{CommittedPages, WAL_HEADER_BYTES, WalHeader, WalScan};
-use pickbox_types::sqlite::{DatabaseHeader, SHARED_LOCK, SideFile, WAL_READ_LOCKS};
+use pickbox_types::sqlite::wal::{WAL_HEADER_BYTES, WalHeader, WalScan};
+use pickbox_types::sqlite::{DatabaseHeader, SideFile};
 
 use super::files::{OpenDatabase, may_hide_writes};
 use super::journal_gate::JournalGate;
 use super::marker::Marker;
 use super::view::DatabaseView;
+use super::wal_fold::WalFold;
 use crate::contents::CopyEffort;
-use crate::contents::live_file::{LiveFile, ReadError, read_exact, slice_of};
+use crate::contents::live_file::{LiveFile, ReadError, slice_of};
 use crate::folder::{Dir, File, Stat};
 use crate::name::Name;
 
@@ -58,7 +59,7 @@ impl From<ReadError> for CopyFailure {
 
 const CHANGED: CopyFailure = CopyFailure::Source(ReadError::Changed);
 
-fn unreadable(error: impl std::fmt::Display) -> CopyFailure {
+pub(super) fn unreadable(error: impl std::fmt::Display) -> CopyFailure {
     CopyFailure::Source(ReadError::Unreadable(error.to_string()))
 }
 
@@ -83,7 +84,7 @@ enum CopyPhase {
         scan: WalScan,
         end: u64,
     },
-    Fold(CommittedPages),
+    Fold(WalFold),
     Done,
 }
 
@@ -172,7 +173,7 @@ impl DatabaseCopy {
             self.phase = match std::mem::replace(&mut self.phase, CopyPhase::Done) {
                 CopyPhase::Pages { copied } => self.copy_pages(&beginning, copied, buffer)?,
                 CopyPhase::Scan { scan, end } => self.scan(&beginning, scan, end, buffer)?,
-                CopyPhase::Fold(pages) => self.fold(&beginning, pages, buffer)?,
+                CopyPhase::Fold(fold) => self.fold(&beginning, fold, buffer)?,
                 CopyPhase::Done => CopyPhase::Done,
             };
             if matches!(self.phase, CopyPhase::Done) {
@@ -229,22 +230,10 @@ impl DatabaseCopy {
     /// Keeps programs from changing the database file, as far as none can fail by that. Returns false if that has to be
     /// tried again.
     fn hold_still(&mut self) -> bool {
-        let file = &self.database.file;
         if !self.database.header.uses_wal {
             return self.gate.as_mut().is_none_or(|gate| gate.close(&self.dir));
         }
-        // These are the locks of a reader. Writers go on appending to the log.
-        if !file.try_read_lock(SHARED_LOCK) {
-            return false;
-        }
-        if self.locked_index.is_some() {
-            return true;
-        }
-        let Ok(Some(index)) = self.database.side_file(&self.dir, SideFile::SharedMemory) else {
-            return true;
-        };
-        self.locked_index = index.try_read_lock(WAL_READ_LOCKS).then_some(index);
-        self.locked_index.is_some()
+        self.database.lock_as_reader(&self.dir, &mut self.locked_index)
     }
 
     /// The log if there is one, and its header if that is valid.
@@ -340,13 +329,8 @@ impl DatabaseCopy {
         if self.marker.is_some() {
             self.scan_to_moment(beginning, &mut scan, buffer)?;
         }
-        let (committed, end) = (scan.committed(), end.max(scan.offset()));
-        // Each new page is in the log, except the one with the locks. SQLite takes a larger size for corruption too.
         let size = self.database.file.stat().map_err(unreadable)?.size.max(beginning.stat.size);
-        if committed.database_bytes > Some(size + end + u64::from(header.page_bytes)) {
-            return Err(unreadable("the write-ahead log of this SQLite database is corrupt"));
-        }
-        Ok(CopyPhase::Fold(committed))
+        WalFold::new(&scan, *header, size + end.max(scan.offset())).map(CopyPhase::Fold)
     }
 
     /// Follows the log until no commit has come since the moment was marked.
@@ -382,26 +366,20 @@ impl DatabaseCopy {
     fn fold(
         &mut self,
         beginning: &Beginning,
-        mut committed: CommittedPages,
+        mut fold: WalFold,
         buffer: &mut [u8],
     ) -> Result<CopyPhase, CopyFailure> {
         let (wal, header) = beginning.wal.as_ref().ok_or(CHANGED)?;
-        for page in buffer.chunks_exact_mut(usize::try_from(header.page_bytes).map_err(unreadable)?)
-        {
-            let Some((to, from)) = committed.pages.pop_first() else { break };
-            read_exact(wal, page, from)?;
-            self.target.write_all_at(page, to).map_err(CopyFailure::Target)?;
-            if beginning.is_in_place {
-                self.folded.insert(to);
-            }
-        }
+        fold.write_some((wal, &self.target), buffer, |offset| {
+            self.folded.extend(beginning.is_in_place.then_some(offset));
+        })?;
         if wal_header(wal)? != Some(*header) {
             return Err(CHANGED);
         }
-        if !committed.pages.is_empty() {
-            return Ok(CopyPhase::Fold(committed));
+        if !fold.is_done() {
+            return Ok(CopyPhase::Fold(fold));
         }
-        self.end_at(committed.database_bytes.unwrap_or(beginning.stat.size))
+        self.end_at(fold.database_bytes().unwrap_or(beginning.stat.size))
     }
 
     fn end_at(&self, size: u64) -> Result<CopyPhase, CopyFailure> {
@@ -420,8 +398,8 @@ mod tests {
     use std::path::Path;
     use std::time::{Duration, SystemTime};
 
-    use pickbox_types::sqlite::example_database;
     use pickbox_types::sqlite::wal::example_wal;
+    use pickbox_types::sqlite::{SHARED_LOCK, example_database};
     use proptest::prelude::*;
 
     use super::*;

@@ -2,8 +2,8 @@
 
 use pickbox_types::sqlite::state::{DatabaseState, Programs, SideContent};
 use pickbox_types::sqlite::{
-    DatabaseHeader, MAGIC_BYTES, RESERVED_LOCK, SHARED_LOCK, SideFile, WAL_USE_LOCK,
-    WAL_WRITE_LOCK, has_database_size,
+    DatabaseHeader, MAGIC_BYTES, RESERVED_LOCK, SHARED_LOCK, SideFile, WAL_READ_LOCKS,
+    WAL_USE_LOCK, WAL_WRITE_LOCK, has_database_size,
 };
 use rustix::io::Errno;
 
@@ -66,6 +66,20 @@ pub(crate) struct OpenDatabase {
 }
 
 impl OpenDatabase {
+    /// Takes the locks of a reader in WAL mode. They stop checkpoints, while writers go on appending to the log. Returns
+    /// false if that has to be tried again. `locked_index` gets the shared-memory file if there is one, with its locks.
+    pub(super) fn lock_as_reader(&self, dir: &Dir, locked_index: &mut Option<File>) -> bool {
+        if !self.file.try_read_lock(SHARED_LOCK) {
+            return false;
+        }
+        if locked_index.is_some() {
+            return true;
+        }
+        let Ok(Some(index)) = self.side_file(dir, SideFile::SharedMemory) else { return true };
+        *locked_index = index.try_read_lock(WAL_READ_LOCKS).then_some(index);
+        locked_index.is_some()
+    }
+
     /// It is absent also if the file is no database. A file that cannot be read counts as none if it certainly has no
     /// side files: it then is its whole content, and a damaged one must not wait for its repair for ever.
     pub(crate) fn open(dir: &Dir, name: &Name) -> Found<Self> {

@@ -2,12 +2,14 @@
 
 use std::io;
 
+use pickbox_types::sqlite::SideFile;
 use pickbox_types::sqlite::wal::{WAL_HEADER_BYTES, WalHeader, WalScan};
-use pickbox_types::sqlite::{SHARED_LOCK, SideFile, WAL_READ_LOCKS};
 
+use super::copy::CopyFailure;
 use super::files::OpenDatabase;
 use super::journal;
 use super::journal_gate::{JournalGate, remove_unused_journal};
+use super::wal_fold::WalFold;
 use crate::contents::PIECE_BYTES;
 use crate::folder::{Dir, File, FolderError, Properties};
 use crate::name::Name;
@@ -42,12 +44,7 @@ impl Stillness {
         if let Some(gate) = &mut self.gate {
             return gate.close(&self.dir) && !self.database.is_half_written(&self.dir);
         }
-        if !self.database.file.try_read_lock(SHARED_LOCK) {
-            return false;
-        }
-        self.locked_index =
-            self.database.side_file(&self.dir, SideFile::SharedMemory).ok().flatten();
-        self.locked_index.as_ref().is_none_or(|index| index.try_read_lock(WAL_READ_LOCKS))
+        self.database.lock_as_reader(&self.dir, &mut self.locked_index)
     }
 
     /// Whether commits wait for it.
@@ -119,14 +116,14 @@ pub(crate) fn apply_side_file(kind: SideFile, side: &File, database: &File) -> i
             break;
         }
     }
-    let committed = scan.committed();
-    let Some(length) = committed.database_bytes else { return Ok(()) };
-    // Each new page is in the log, except the one with the locks.
-    if length > database.stat()?.size + scan.offset() + u64::from(header.page_bytes) {
-        return Err(io::ErrorKind::InvalidData.into());
+    let as_io = |failure| match failure {
+        CopyFailure::Target(error) => error,
+        CopyFailure::Source(_) => io::ErrorKind::InvalidData.into(),
+    };
+    let file_bytes = database.stat()?.size + scan.offset();
+    let mut fold = WalFold::new(&scan, header, file_bytes).map_err(as_io)?;
+    while !fold.is_done() {
+        fold.write_some((side, database), &mut buffer, drop).map_err(as_io)?;
     }
-    for (to, from) in committed.pages {
-        database.write_all_at(&journal::read_padded(side, from, header.page_bytes)?, to)?;
-    }
-    Ok(database.resize(length)?)
+    fold.database_bytes().map_or(Ok(()), |bytes| Ok(database.resize(bytes)?))
 }
