@@ -131,9 +131,13 @@ impl StandIns {
         now: u32,
     ) -> bool {
         let all = || self.current.owners.get(&(kind, account.clone())).into_iter().flatten();
-        before == now
-            || all().any(|it| [it.from, it.to].contains(&before)) && all().any(|it| it.to == now)
-            || self.may_be_undone && all().any(|it| it.from == now)
+        let is_unchanged = before == now;
+        // The daemon gave it that number. The row may be from before this correction, or from an earlier one.
+        let is_corrected =
+            all().any(|it| [it.from, it.to].contains(&before)) && all().any(|it| it.to == now);
+        // The row shows a correction, but the disk lost it in an outage.
+        let is_undone = self.may_be_undone && all().any(|it| it.from == now);
+        is_unchanged || is_corrected || is_undone
     }
 
     /// Whether the files of a use may have other numbers than their rows.
