@@ -2,8 +2,9 @@
 //!
 //! A reason is as old as the last attempt, so a chain counts only when all its steps have been tried again without effect.
 
-use std::collections::BTreeSet;
+mod search;
 
+use self::search::{Link, Search};
 use crate::engine::clients::explain::PendingItem;
 use crate::engine::order::WAIT_MS;
 use crate::engine::order::chains::Tie;
@@ -34,42 +35,22 @@ impl Standstill {
         if !self.ticks.is_multiple_of(TICKS) {
             return Ok(());
         }
+        // Every wait that a time ends would have ended by then.
         let are_bounds_over = tick_ms > first_ms + 2 * WAIT_MS;
-        let mut search =
-            Search { engine, are_bounds_over, chain: Vec::new(), ended: BTreeSet::new() };
+        let mut search = Search::new(|item| {
+            if matches!(item, PendingItem::File(_)) && engine.explain(item).is_none() {
+                return Ok(Link::NotPending);
+            }
+            let (tie, awaited) = engine.awaited_by(item).map_err(|error| error.to_string())?;
+            // A sweep brings a directory from quarantine to where the watcher can look.
+            let awaits_look =
+                matches!(item, PendingItem::Row(id) if engine.pending.awaits_look(id));
+            let awaits_time = tie == Tie::Bounded && !are_bounds_over;
+            Ok(Link::WaitsFor(if awaits_look || awaits_time { Vec::new() } else { awaited }))
+        });
         for (item, _) in engine.pending_items(usize::MAX) {
             search.follow(item)?;
         }
-        Ok(())
-    }
-}
-
-struct Search<'a> {
-    engine: &'a Engine,
-    /// Whether every wait that a time ends would have ended by now.
-    are_bounds_over: bool,
-    chain: Vec<PendingItem>,
-    ended: BTreeSet<PendingItem>,
-}
-
-impl Search<'_> {
-    /// Fails if the waits of an item lead back into the chain, or to a placing that is not pending.
-    fn follow(&mut self, item: PendingItem) -> Result<(), String> {
-        let Self { engine, chain, .. } = &*self;
-        if chain.contains(&item)
-            || matches!(item, PendingItem::File(_)) && engine.explain(item).is_none()
-        {
-            return Err(format!("a chain of waits has no end: {chain:?} wait for {item:?}"));
-        }
-        let (tie, awaited) = engine.awaited_by(item).map_err(|error| error.to_string())?;
-        // A sweep brings a directory from quarantine to where the watcher can look.
-        let awaits_look = matches!(item, PendingItem::Row(id) if engine.pending.awaits_look(id));
-        if awaits_look || tie == Tie::Bounded && !self.are_bounds_over || !self.ended.insert(item) {
-            return Ok(());
-        }
-        self.chain.push(item);
-        awaited.into_iter().try_for_each(|next| self.follow(next))?;
-        self.chain.pop();
         Ok(())
     }
 }
