@@ -4,6 +4,9 @@
 //! step by step, and with `FOLDER_ROWS=1` row by row. With `FOLDER_MINUTES` it goes on with further seeds for so long,
 //! also after a failure. The output counts how often each request, excuse and reason to wait was reached.
 //! `FOLDER_WITH=PowerCuts` passes over the seeds without that feature.
+//!
+//! `FOLDER_PRINTS=1` prints a hash of all that happened in each seed, and its counts. A change that only moves code leaves
+//! these lines as they are.
 
 #[cfg(test)]
 mod tests {
@@ -70,6 +73,10 @@ mod tests {
                     continue;
                 }
             };
+            if std::env::var("FOLDER_PRINTS").is_ok() {
+                let Report { hash, calls, deeds, entries, conflicts, .. } = &report;
+                println!("print {seed}: {hash:016x} {calls} {deeds} {entries} {conflicts}");
+            }
             if seed.is_multiple_of(TWICE_EVERY) {
                 assert!(
                     check(seed).is_ok_and(|it| it == report),
