@@ -421,7 +421,7 @@ mod tests {
         assert!(!copy.step(buffer).unwrap());
         meanwhile(temporary.path());
         while !copy.step(buffer).ok()? {}
-        fs::read(temporary.path().join("copy")).ok()
+        Some(fs::read(temporary.path().join("copy")).unwrap())
     }
 
     #[test]
