@@ -1,6 +1,6 @@
 //! A mirror's passes and the export's writer, on a disk of their own, with kills and a name service that fails.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -10,13 +10,15 @@ use pickbox_copies::{
     TreeWriter, WantedEntry, WantedTree, WriteError,
 };
 use pickbox_raft::core::ids::{ClusterId, Index};
+use pickbox_store::access_list::Principal;
 use pickbox_store::contents::list_chunks;
 use pickbox_store::folder::simulated::FileSystem;
-use pickbox_store::folder::{Accounts, FakeNameService, ServiceHealth};
+use pickbox_store::folder::{Accounts, FakeNameService, KeptNumbers, ServiceHealth};
 use pickbox_store::name::{Name, RelPath};
 use pickbox_store::owner::{AccountMapping, Ids};
 use pickbox_store::past::{ChangeQuery, ChangeScope, Depth};
 use pickbox_store::record::Body;
+use pickbox_store::state_file;
 use pickbox_store::time::Time;
 use pickbox_trees::ChangeReader;
 use pickbox_trees::part::Part;
@@ -45,6 +47,9 @@ const ANSWERS_LAST: Duration = Duration::from_secs(61);
 pub(super) struct MirrorHost {
     fs: FileSystem,
     names: FakeNameService,
+    /// The accounts that it has now, and all numbers that each has had here.
+    present: Vec<(&'static str, u32)>,
+    had: BTreeSet<(&'static str, u32)>,
     mapping: AccountMapping,
     /// The directory of the folder that it receives.
     top: RelPath,
@@ -57,6 +62,24 @@ pub(super) struct MirrorHost {
 impl MirrorHost {
     fn accounts(&self) -> Accounts {
         Accounts::new(Box::new(self.names.clone()), self.mapping)
+    }
+
+    /// The files of a deleted account keep its number. An export has no past, so it is told the mirror's record of those.
+    fn kept_numbers(&self) -> Result<KeptNumbers, String> {
+        let state = self.fs.folder("state").map_err(|it| it.to_string())?;
+        let record = state_file::load(state.root(), "mirror.accounts");
+        let mut kept: KeptNumbers = record.map_err(|it| it.to_string())?.unwrap_or_default();
+        kept.retain(|(_, who), _| match who {
+            Principal::Name(name) => self.present.iter().all(|(other, _)| other != name),
+            Principal::Number(_) => false,
+        });
+        let was_own = |who: &Principal, id: u32| {
+            self.had.iter().any(|it| *who == Principal::Name(it.0.to_owned()) && id == it.1)
+        };
+        match kept.iter().find(|((_, who), id)| !was_own(who, **id)) {
+            Some(wrong) => Err(format!("the mirror keeps a number that it never had: {wrong:?}")),
+            None => Ok(kept),
+        }
     }
 
     fn start(&mut self) -> Result<KeptDirectory, String> {
@@ -144,13 +167,17 @@ impl Session<'_> {
         let mut host = self.world.admin.mirror.take().unwrap_or_else(|| MirrorHost {
             fs: FileSystem::new(),
             names: FakeNameService::fixed(&USERS),
+            present: USERS.to_vec(),
+            had: BTreeSet::new(),
             mapping: AccountMapping::of(random.per_mille(300)),
             top: RelPath::root().join_all(top.names().take(usize::from(random.per_mille(300)))),
             process: None,
             has_excuse: false,
         });
         if self.world.features.has(Feature::Accounts) {
-            host.names.set_accounts(&self.world.hosts[0].accounts);
+            host.present.clone_from(&self.world.hosts[0].accounts);
+            host.had.extend(&host.present);
+            host.names.set_accounts(&host.present);
             host.mapping = AccountMapping::ByName;
         }
         let result = work(self, &mut host);
@@ -310,8 +337,10 @@ impl Session<'_> {
             walk.push((path, entry, self.bytes_of(entry)?));
         }
         walk.sort_by(|(one, ..), (other, ..)| one.names().cmp(other.names()));
+        let mut accounts = host.accounts();
+        accounts.keep(host.kept_numbers()?);
         let write = || {
-            let mut writer = TreeWriter::new(host.fs.folder("export")?, host.accounts(), USER)?;
+            let mut writer = TreeWriter::new(host.fs.folder("export")?, accounts, USER)?;
             for (path, entry, bytes) in walk {
                 writer.begin(path, &entry.body, &entry.attributes)?;
                 writer.write(&bytes).and_then(|()| writer.end())?;
