@@ -22,9 +22,11 @@ impl Protocol {
     pub const V4: Self = Self(4);
     /// Contents are sent in chunks, and compressed.
     pub const V5: Self = Self(5);
+    /// Hosts say how long their threads wait for a processor, and send patches.
+    pub const V6: Self = Self(6);
 
     /// All versions that this program supports, the newest first.
-    pub(crate) const SUPPORTED: [Self; 3] = [Self::V5, Self::V4, Self::V3];
+    pub(crate) const SUPPORTED: [Self; 4] = [Self::V6, Self::V5, Self::V4, Self::V3];
     /// The oldest supported version.
     pub(crate) const OLDEST: Self = {
         let [.., oldest] = Self::SUPPORTED;

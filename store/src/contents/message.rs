@@ -22,13 +22,15 @@ const _: () = assert!(SMALL_BATCH_BYTES <= PIECE_BYTES);
 const _: () = assert!(SMALL_BATCH_COUNT * 40 + 64 <= HEADER_BYTES_MAX);
 
 /// What a peer understands.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Dialect {
     /// The messages up to [`Message::Over`].
     #[default]
     WholeFiles,
-    /// All messages, and [envelopes](super::envelope).
+    /// Those up to [`Message::GetEachChunk`], and [envelopes](super::envelope).
     Chunks,
+    /// All messages.
+    Patches,
 }
 
 /// An offer, identified by the run of its node.
@@ -200,6 +202,9 @@ pub enum Message {
         /// Where the first chunk begins.
         offset: u64,
     },
+    /// The sender's threads have lately waited about so many microseconds for a processor. Its pieces are late by that
+    /// much without any queue on the link.
+    Load(u32),
 }
 
 /// How a page of a list may be sent.

@@ -29,7 +29,11 @@ pub trait Wire {
 
 impl Wire for BulkHandle {
     fn dialect(&self, of: NodeId) -> Dialect {
-        if self.protocol(of) >= Some(Protocol::V5) { Dialect::Chunks } else { Dialect::WholeFiles }
+        match self.protocol(of) {
+            Some(it) if it >= Protocol::V6 => Dialect::Patches,
+            Some(it) if it >= Protocol::V5 => Dialect::Chunks,
+            _ => Dialect::WholeFiles,
+        }
     }
 
     fn room(&self, to: NodeId) -> Result<(), BulkError> {

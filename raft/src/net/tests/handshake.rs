@@ -139,7 +139,7 @@ fn strangers_are_refused_by_name() {
         (Hello { from: node(0), ..good.clone() }, HandshakeRefusal::UnknownNode),
         (Hello { from: node(3), ..good.clone() }, HandshakeRefusal::UnknownNode),
         (Hello { name: "node3".to_owned(), ..good.clone() }, HandshakeRefusal::UnknownNode),
-        (Hello { protocol: 99, ..good.clone() }, HandshakeRefusal::Version { ours: 5 }),
+        (Hello { protocol: 99, ..good.clone() }, HandshakeRefusal::Version { ours: 6 }),
         (Hello { name: "n".repeat(65), ..good.clone() }, HandshakeRefusal::Malformed),
         (
             Hello { from: node(2), epoch: Epoch::new(1), ..good.clone() },

@@ -79,7 +79,7 @@ mod tests {
                 let (asked_at, at, len) = under_way.pop_front().unwrap();
                 let delay = at.saturating_sub(asked_at);
                 prop_assert!(delay < 2 * (HORIZON_MIN.max(2 * queue) + time_of(BYTES_MIN)));
-                window.take(&Sample { len, wire_bytes: len, asked_at, delay, unanswered }, at);
+                window.take(&Sample { len, wire_bytes: len, asked_at, delay, jitter: Duration::ZERO, unanswered }, at);
                 (now, unanswered, received) = (at, unanswered - len, received + len);
             }
             prop_assert!(time_of(received) > now * 9 / 10);

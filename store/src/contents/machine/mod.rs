@@ -57,6 +57,8 @@ struct PeerState {
     dialect: Dialect,
     window: Window,
     fair_window: FairWindow,
+    /// See [`Message::Load`].
+    processor_wait: Duration,
     /// When its last piece came.
     last_piece: Duration,
     /// When it last reported progress with an offer of this node.
@@ -210,6 +212,9 @@ impl Machine {
                 self.act(Action::AnswerSmall { to: from, batch, contents });
             }
             Message::Small { batch, items, gone } => self.small(from, batch, &items, &gone),
+            Message::Load(wait_us) => {
+                self.peer(from).processor_wait = Duration::from_micros(wait_us.into());
+            }
             Message::Bad(content) => self.act(Action::Verify(content)),
         }
     }
@@ -253,10 +258,10 @@ impl Machine {
     fn up(&mut self, peer: NodeId, dialect: Dialect) {
         let now = self.now;
         let state = self.peer(peer);
-        (state.up, state.dialect) = (true, dialect);
+        (state.up, state.dialect, state.processor_wait) = (true, dialect, Duration::ZERO);
         state.window = match dialect {
             Dialect::WholeFiles => Window::default(),
-            Dialect::Chunks => Window::adaptive(),
+            Dialect::Chunks | Dialect::Patches => Window::adaptive(),
         };
         state.last_message = now;
         state.hello_state = HelloState::Missing;
@@ -322,7 +327,7 @@ impl Machine {
 
     /// Sends a message of [`Dialect::Chunks`] that other peers can do without.
     fn send_if_understood(&mut self, to: NodeId, message: Message) {
-        if self.peer(to).dialect == Dialect::Chunks {
+        if self.peer(to).dialect >= Dialect::Chunks {
             self.send(to, message);
         }
     }

@@ -312,4 +312,6 @@ pub struct Transit {
     pub wire_bytes: u64,
     /// How long it and its request were inside the two nodes, not in the network.
     pub held: Duration,
+    /// How long a thread of this host has lately waited for a processor. `held` includes only some of these waits.
+    pub processor_wait: Duration,
 }

@@ -42,8 +42,8 @@ impl Machine {
         let (peer, source, offset) = (pull.from, pull.source, pull.listed);
         pull.list_asked_at = self.now;
         match self.peers.get(&peer).map(|peer| peer.dialect) {
-            Some(Dialect::Chunks) => self.send(peer, Message::GetChunks { source, offset }),
             Some(Dialect::WholeFiles) | None => pull.want_unlisted(),
+            Some(_) => self.send(peer, Message::GetChunks { source, offset }),
         }
     }
 
@@ -151,7 +151,7 @@ impl Machine {
         source: Source,
         offset: u64,
         len: u64,
-        Transit { wire_bytes, held }: Transit,
+        Transit { wire_bytes, held, processor_wait }: Transit,
     ) {
         let (key, now) = (PullKey::of(from, source), self.now);
         let unanswered = self.pulls.unanswered_bytes(from);
@@ -160,8 +160,11 @@ impl Machine {
         let Some(request) = pull.and_then(|pull| pull.receive(from, offset, len)) else { return };
         // If it was held for longer, it answers an earlier request for the same bytes.
         if let Some(delay) = now.checked_sub(request.at + held) {
-            let sample = Sample { len, wire_bytes, asked_at: request.at, delay, unanswered };
             let peer = self.peer(from);
+            // On each host, the thread of the connections has woken once to read and once to write.
+            let jitter = 2 * (processor_wait + peer.processor_wait);
+            let sample =
+                Sample { len, wire_bytes, asked_at: request.at, delay, jitter, unanswered };
             // The queue that a service causes is gone when the other transfers go on.
             if !peer.fair_window.take(&sample, now) {
                 peer.window.answered(&sample, now);

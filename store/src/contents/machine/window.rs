@@ -4,8 +4,9 @@
 //! the delay of the answers, as in LEDBAT (RFC 6817): it shrinks while they take longer than over the empty link. The
 //! time that the two nodes themselves take does not count, or a slow disk would close the window.
 //!
-//! Waiting for a busy processor cannot be told from a queue, and smaller pieces would keep it busier still. So once a
-//! long piece has shown that the link is fast, the window keeps what that link carries within the allowed delay.
+//! An answer is also late if a thread had to wait for a processor, and smaller pieces would keep that busier still. So
+//! both hosts measure such waits, and only the delay beyond them counts as a queue. Besides, once a long piece has shown
+//! that the link is fast, the window keeps what that link carries within the allowed delay.
 
 use std::time::Duration;
 
@@ -132,19 +133,23 @@ impl Window {
         let base = self.base().unwrap_or_default();
         let queue_max = QUEUE_DELAY_MAX + base / 4;
         let is_slow = u128::from(self.bytes) <= SLOW_RATE_MAX * (base + queue_max).as_millis();
-        if is_slow && base <= NEAR_MAX && piece.delay <= base + queue_max + OWN_DELAY_MAX {
+        // On a busy host, the times of arrival say nothing about the link's rate.
+        let is_measurable =
+            piece.jitter <= queue_max && piece.delay <= base + queue_max + OWN_DELAY_MAX;
+        let delay = piece.delay.saturating_sub(piece.jitter);
+        if is_slow && base <= NEAR_MAX && is_measurable {
             let was_queued = piece.delay > base + queue_max / 4;
             self.headroom.answered(piece, was_queued, now);
         } else {
             self.headroom = Headroom::default();
         }
-        if piece.delay <= base + queue_max / 2 && 2 * piece.unanswered >= self.bytes {
+        if delay <= base + queue_max / 2 && 2 * piece.unanswered >= self.bytes {
             self.resize(self.bytes + if self.has_shrunk { piece.len / 8 } else { piece.len });
         }
         if piece.asked_at < self.round_begun {
             return;
         }
-        self.round_delay = self.round_delay.min(piece.delay);
+        self.round_delay = self.round_delay.min(delay);
         if now < self.round_begun + ROUND_MIN {
             return;
         }
@@ -198,6 +203,8 @@ pub(super) struct Sample {
     pub(super) asked_at: Duration,
     /// How long request and answer were in the network.
     pub(super) delay: Duration,
+    /// How much of that may well have been waits for the processors of the two hosts.
+    pub(super) jitter: Duration,
     /// Bytes that were under way, with these.
     pub(super) unanswered: u64,
 }
@@ -218,9 +225,11 @@ mod tests {
         transfers: usize,
         /// How many times smaller pieces get on the link, by the bytes that came before.
         compression: fn(u64) -> u64,
+        /// What the hosts have measured.
+        jitter: Duration,
     }
 
-    const SLOW: Link = Link { bytes_per_ms: 2_500, burst: 0, transfers: 1, compression: |_| 1 };
+    const SLOW: Link = Link { bytes_per_ms: 2_500, burst: 0, transfers: 1, compression: |_| 1, jitter: Duration::ZERO };
 
     /// What two minutes over a link gave.
     #[derive(Debug)]
@@ -272,7 +281,7 @@ mod tests {
                     let (window, unanswered, received) = &mut ends[at];
                     let delay = now.saturating_sub(asked_at);
                     window.answered(
-                        &Sample { len, wire_bytes, asked_at, delay, unanswered: *unanswered },
+                        &Sample { len, wire_bytes, asked_at, delay, jitter: self.jitter, unanswered: *unanswered },
                         now,
                     );
                     (*unanswered, *received) = (*unanswered - len, *received + len);
@@ -357,6 +366,21 @@ mod tests {
         assert!(share >= 65, "{share} %");
     }
 
+    /// Each answer waits up to 40 ms for processors, and a few do not wait at all.
+    #[test]
+    fn busy_hosts_fill_a_fast_link_and_keep_the_queue_of_a_slow_one_short() {
+        let round_trip = |now: Duration| {
+            let drawn = now.subsec_nanos().wrapping_mul(2_654_435_761) >> 8;
+            Duration::from_micros(200 + u64::from(drawn % 41_000).saturating_sub(1_000))
+        };
+        let jitter = Duration::from_millis(20);
+        let run = |bytes_per_ms, jitter| Link { bytes_per_ms, jitter, ..SLOW }.run(round_trip);
+        let [unaware, aware] = [Duration::ZERO, jitter].map(|it| run(25_000, it).shares[0]);
+        assert!(unaware < 10 && aware >= 50, "{unaware} % and {aware} %");
+        let wait = run(2_500, jitter).wait(50);
+        assert!(wait <= jitter, "{wait:?}");
+    }
+
     /// The length of a request after one quick piece and twenty that took so long.
     fn piece_after_delays(delay: Duration) -> Option<u64> {
         let (mut window, mut now) = (Window::adaptive(), START);
@@ -365,7 +389,7 @@ mod tests {
             let (len, asked_at) = (PROOF_BYTES_MIN, now);
             now += delay;
             window
-                .answered(&Sample { len, wire_bytes: len, asked_at, delay, unanswered: len }, now);
+                .answered(&Sample { len, wire_bytes: len, asked_at, delay, jitter: Duration::ZERO, unanswered: len }, now);
         }
         window.admit(0, now)
     }

@@ -22,6 +22,7 @@ impl ContentWorker {
         match action {
             Action::Send(to, message) => self.send(to, Outgoing::Plain(message)),
             Action::Answer { to, source, offset, len } => {
+                self.tell_load(to);
                 self.send(to, Outgoing::Piece { source, offset, len, waited: self.message_waited });
             }
             Action::AnswerChunks { to, source, offset, form } => {

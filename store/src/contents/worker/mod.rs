@@ -15,6 +15,7 @@ mod jobs;
 mod lists;
 mod pacer;
 mod peer_queues;
+mod processor_wait;
 mod receive;
 mod repeats;
 mod scrub;
@@ -47,6 +48,7 @@ use self::content_file::ContentFile;
 use self::damaged_files::DamagedFiles;
 use self::jobs::{Finishing, ReadJob};
 use self::peer_queues::{Link, Pacers};
+use self::processor_wait::ProcessorWait;
 use self::scrubber::Scrubber;
 use self::snapshots::Snapshot;
 use self::upkeep::Upkeep;
@@ -161,6 +163,7 @@ pub struct ContentWorker {
     turn_begun: Duration,
     /// How long the current message waited for this thread.
     message_waited: Duration,
+    processor_wait: ProcessorWait,
     buffer: Vec<u8>,
     links: BTreeMap<NodeId, Link>,
     /// Bytes that went to the connections since they were last woken.
@@ -227,6 +230,7 @@ impl ContentWorker {
             turns: 0,
             turn_begun: Duration::ZERO,
             message_waited: Duration::ZERO,
+            processor_wait: ProcessorWait::default(),
             damaged: DamagedFiles::default(),
             pacers: Pacers::default(),
             upkeep: Upkeep::default(),
@@ -410,7 +414,8 @@ impl ContentWorker {
         };
         self.message_waited = clock::now().saturating_duration_since(arrived);
         let payload_bytes = u64::try_from(payload.len()).unwrap_or(u64::MAX);
-        let transit = Transit { wire_bytes, held: held + self.message_waited };
+        let (held, processor_wait) = (held + self.message_waited, self.processor_wait.get());
+        let transit = Transit { wire_bytes, held, processor_wait };
         self.input(Input::Message { from, message, payload_bytes, transit }, payload);
         Ok(())
     }
@@ -503,11 +508,15 @@ impl ContentWorker {
         let time = self.deadline().saturating_sub(self.now());
         if self.waiting_events.is_empty() {
             // A wait for readiness alone would spin and yield first. The next turn notices a closed channel.
-            return select_biased! {
+            select_biased! {
                 recv(self.parts.commands) -> command => self.first_command = command.ok(),
                 recv(self.parts.messages) -> message => self.first_message = message.ok(),
                 default(time) => {}
-            };
+            }
+            if let Some(BulkEvent::Message { arrived, .. }) = &self.first_message {
+                self.processor_wait.note(clock::now().saturating_duration_since(*arrived));
+            }
+            return;
         }
         let mut select = Select::new();
         select.recv(&self.parts.commands);

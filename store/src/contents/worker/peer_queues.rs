@@ -11,6 +11,7 @@ use pickbox_raft::core::ids::NodeId;
 
 use super::ContentWorker;
 use super::pacer::Pacer;
+use super::processor_wait::ProcessorWait;
 use crate::content_id::ContentId;
 use crate::contents::chunks::{Chunk, encode_page};
 use crate::contents::machine::Input;
@@ -35,6 +36,8 @@ pub(super) struct Link {
     has_gap: bool,
     /// When a message last left the queue.
     served_at: Duration,
+    /// The last [`Message::Load`].
+    told_wait: ProcessorWait,
 }
 
 impl Link {
@@ -94,6 +97,19 @@ impl ContentWorker {
             link.has_gap = true;
         }
         self.send_queued();
+    }
+
+    /// Tells a peer that pulls from this host how busy it is, if that has changed.
+    pub(super) fn tell_load(&mut self, to: NodeId) {
+        let wait = self.processor_wait;
+        if let Some(link) = self.links.get_mut(&to)
+            && link.dialect >= Dialect::Patches
+            && wait.differs_from(link.told_wait)
+        {
+            link.told_wait = wait;
+            let wait_us = u32::try_from(wait.get().as_micros()).unwrap_or(u32::MAX);
+            self.send(to, Outgoing::Plain(Message::Load(wait_us)));
+        }
     }
 
     /// The connection has room again.
@@ -180,7 +196,7 @@ impl ContentWorker {
         };
         let frame = match dialect {
             Dialect::WholeFiles => frame,
-            Dialect::Chunks => envelope::seal(frame, || waited + self.now().saturating_sub(now)),
+            Dialect::Chunks | Dialect::Patches => envelope::seal(frame, || waited + self.now().saturating_sub(now)),
         };
         let bytes = u64::try_from(frame.len()).unwrap_or_default();
         self.pacers.sent.charge(bytes, rate, now);

@@ -64,7 +64,7 @@ impl Wire for Channels {
 
     fn dialect(&self, of: NodeId) -> Dialect {
         let old = self.net.lock().unwrap().first_version.map(node);
-        if old == Some(of) || old == Some(self.me) { Dialect::WholeFiles } else { Dialect::Chunks }
+        if old == Some(of) || old == Some(self.me) { Dialect::WholeFiles } else { Dialect::Patches }
     }
 
     fn room(&self, to: NodeId) -> Result<(), BulkError> {
@@ -73,7 +73,7 @@ impl Wire for Channels {
 
     fn send(&self, to: NodeId, bytes: Vec<u8>) -> Result<(), BulkError> {
         assert!(
-            self.dialect(to) == Dialect::Chunks || matches!(bytes[..], [VERSION, 0..=12, ..]),
+            self.dialect(to) == Dialect::Patches || matches!(bytes[..], [VERSION, 0..=12, ..]),
             "as released"
         );
         let mut net = self.net.lock().unwrap();
