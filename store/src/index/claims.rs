@@ -20,7 +20,7 @@ use crate::kept_cuts::KeptCuts;
 use crate::name::RelPath;
 use crate::past::PinnedContent;
 use crate::record::{Body, FileId, Record};
-use crate::services::Services;
+use crate::services::{ServiceRecord, Services};
 use crate::snapshots::{NamedSnapshot, SnapshotSet};
 
 /// Current files, pins and rows that are looked at for one content.
@@ -244,7 +244,13 @@ impl Claims {
                 _ => break,
             }
         }
-        let is_free = interim::is_interim(size, &replaced_ms)
+        let has_cuts = |it: &ServiceRecord| path.is_within(&it.directory) && it.was_cut_at(key.index);
+        let is_interim = if tables.services.all().iter().any(has_cuts) {
+            interim::is_interim_under_cuts
+        } else {
+            interim::is_interim
+        };
+        let is_free = is_interim(size, &replaced_ms)
             && !self.is_current(&content.0)?
             && !self.is_pinned(content)?;
         Ok(match tables::record(&tables.records, file)? {

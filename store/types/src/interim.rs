@@ -39,6 +39,15 @@ pub fn is_interim(size: u64, replaced_ms: &[u64]) -> bool {
     brief > first && own / PERIOD_MS == former / PERIOD_MS
 }
 
+/// The same for a file of a service with cuts, in a version that no kept cut has. Such a service is only restored to
+/// whole cuts, so neither the beginning of a series nor a period counts. A file's first version may be an upload, and
+/// stays.
+#[must_use]
+pub fn is_interim_under_cuts(size: u64, replaced_ms: &[u64]) -> bool {
+    size >= PATCHED_BYTES_MIN
+        && matches!(replaced_ms, [own, former, ..] if own.abs_diff(*former) < BRIEF_MS)
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -66,6 +75,12 @@ mod tests {
     fn quick_saves_of_a_document_are_all_kept() {
         assert!(kept(4_000_000, &[2_000; 32]).iter().all(|(_, is_kept)| *is_kept));
         assert!(kept(200_000, &[2_000; 999]).iter().all(|(_, is_kept)| *is_kept));
+    }
+
+    #[test]
+    fn under_cuts_only_a_first_version_and_one_that_has_lasted_are_kept() {
+        let cases: [&[u64]; 3] = [&[900], &[90_900, 900], &[91_900, 90_900, 900]];
+        assert_eq!(cases.map(|it| is_interim_under_cuts(2 << 20, it)), [false, false, true]);
     }
 
     proptest! {
