@@ -32,12 +32,15 @@
 //! Read the table in `types/src/reconcile.rs`, then `engine/mod.rs`, then the rules for conflicts in `agreed.rs`.
 
 pub mod agreed;
+mod background;
+pub mod checksums;
 mod compression;
 pub mod contents;
 mod encoding;
 pub mod engine;
 pub mod index;
 pub mod locate;
+pub mod patches;
 pub mod placed;
 mod redb_file;
 mod securing;

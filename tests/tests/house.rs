@@ -452,8 +452,8 @@ mod tests {
                 ("store/src/engine/uneven_rows.rs", "they only read, and end within the call"),
                 ("store/src/contents/worker/syncs.rs", "they only sync, and end within the call"),
                 (
-                    "store/src/engine/databases/background.rs",
-                    "one for each open database that is being written, and for each job of a cut",
+                    "store/src/background.rs",
+                    "one for each open database that is being written, and for each job of a cut or a patch",
                 ),
                 ("store/src/sqlite/exclusive.rs", "takes a lock in time, and ends within the call"),
                 ("cli/daemon/src/founding.rs", "answers while it asks, and ends within the call"),

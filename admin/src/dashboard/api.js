@@ -49,7 +49,7 @@ export const snapshots = () => query('SNAPSHOT LIST').then((list) => list.snapsh
 /** @param {?number} index Null is the present. @returns {Promise<Moment>} */
 export const moment = (index) => query('MOMENT', index !== null && `index ${index}`);
 /** @param {string} path @param {number} index @returns {Promise<?Entry>} */
-export const entryAt = async (path, index) => (await query(`TREE ${word(path)} ${index} self`)).entries[0]?.entry ?? null;
+export const entryAt = async (path, index) => (await query(`TREE ${word(path)} ${index} self trees`)).entries[0]?.entry ?? null;
 
 /**
  * The next page of changes that is not empty, the newest first.
@@ -58,7 +58,7 @@ export const entryAt = async (path, index) => (await query(`TREE ${word(path)} $
 export async function changes(path, from = {}) {
   const { node, after, since, until } = from;
   const range = [since !== undefined && `since ${since}`, until !== undefined && `until ${until}`];
-  const page = await query('CHANGES', word(path), node && `node ${word(node)}`, ...range, 'newest-first', after && `after ${word(after)}`);
+  const page = await query('CHANGES', word(path), node && `node ${word(node)}`, ...range, 'newest-first', after && `after ${word(after)}`, 'trees');
   return page.changes.length === 0 && page.next ? changes(path, { ...from, after: page.next }) : page;
 }
 

@@ -8,7 +8,7 @@ import { baseName, counted, harmless, pathText } from './text.js';
 const LINES_MAX = 2000;
 
 /** @param {?Content} content */
-const contentId = (content) => (content?.sha256 ? `${content.sha256}-${content.size}` : null);
+const contentId = (content) => (content?.sha256 || content?.tree ? `${content.sha256 ?? content.tree}-${content.size}` : null);
 
 /** @param {string} path @param {?Content} content */
 export function downloadLink(path, content) {

@@ -71,7 +71,7 @@ export function verdict(status) {
 export function changeWords({ before, after, from }) {
   if (!before) return ['added', 'ok'];
   if (!after) return ['deleted', 'bad'];
-  if (before.sha256 !== after.sha256 || before.target !== after.target) return ['edited', 'warn'];
+  if (before.sha256 !== after.sha256 || before.tree !== after.tree || before.target !== after.target) return ['edited', 'warn'];
   if (from) return ['renamed'];
   if (before.mode !== after.mode) return [`mode ${before.mode} → ${after.mode}`];
   return [JSON.stringify(before.owner) === JSON.stringify(after.owner) ? 'attributes' : 'owner'];

@@ -53,7 +53,7 @@ interface Transfer {
   size: number; done_bytes: number; reused_bytes: number; bytes_per_second: number;
 }
 
-interface Content { kind: 'file' | 'directory' | 'symlink'; size: number | null; sha256: string | null; target?: string | null }
+interface Content { kind: 'file' | 'directory' | 'symlink'; size: number | null; sha256: string | null; tree?: string; target?: string | null }
 interface Entry extends Content { mode: string; mtime: number | null; node_id: string; owner?: unknown }
 interface TreePage { entries: { path: string; entry: Entry }[]; next: string | null }
 interface Moment { index: number; wall_ms: number | null; exact_since: number }

@@ -48,7 +48,7 @@ impl From<Entry> for EntryReport {
     fn from(entry: Entry) -> Self {
         let kind = entry.body.kind().to_owned();
         let (size, sha256, target) = match entry.body {
-            Body::File { size, content } => (Some(size), Some(content.to_string()), None),
+            Body::File { size, content } => (Some(size), content.sha256(), None),
             Body::Directory => (None, None, None),
             Body::Symlink { target } => (None, None, Some(path_text::bytes_to_json(&target))),
         };

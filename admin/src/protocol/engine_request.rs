@@ -445,7 +445,7 @@ fn version_report(line: VersionLine) -> VersionReport {
         change: line.made.to_string(),
         node_id: line.author,
         size: is_file.then_some(line.size),
-        sha256: line.content.map(|content| content.to_string()),
+        sha256: line.content.and_then(ContentId::sha256),
         mtime: line.mtime.map(|mtime| mtime.secs),
         wall_ms: line.wall_ms,
         has_older: line.has_older,
@@ -502,7 +502,7 @@ fn conflict_report(line: ConflictLine) -> ConflictReport {
 
 fn side(of: ConflictSide) -> SideReport {
     let (kind, size, sha256) = match of.body {
-        Body::File { size, content } => ("file", Some(size), Some(content.to_string())),
+        Body::File { size, content } => ("file", Some(size), content.sha256()),
         Body::Directory => ("directory", None, None),
         Body::Symlink { .. } => ("symlink", None, None),
     };

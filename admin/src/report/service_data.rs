@@ -1,7 +1,9 @@
 //! How far the standbys of each service are behind, and the problems of its data.
 
 use pickbox_types::cuts::CutMode;
-use pickbox_types::service_lag::{LONG_LAG_MS, REPORT_VALID_MS, ServiceProgress, WriterProgress};
+use pickbox_types::service_lag::{
+    LONG_LAG_MS, PROMISED_LAG_MS, REPORT_VALID_MS, ServiceProgress, WriterProgress,
+};
 use pickbox_types::writers::WriterStatus;
 
 use crate::report::node_report::NodeReport;
@@ -88,10 +90,21 @@ fn slow_standby(status: &WriterStatus, node: &str, lag_ms: u64) -> Problem {
 
 fn slow_writer(status: &WriterStatus, lag_ms: u64) -> Problem {
     let WriterStatus { directory, writer, .. } = status;
+    // With cuts, the writer may have judged by either limit.
+    let behind = match lag_ms {
+        _ if status.cut_mode() != Some(CutMode::On) || lag_ms >= LONG_LAG_MS => {
+            behind_words(lag_ms)
+        }
+        PROMISED_LAG_MS.. => format!("is {} s behind", lag_ms / 1_000),
+        _ => format!(
+            "was recently over {} s behind (now {} s)",
+            PROMISED_LAG_MS / 1_000,
+            lag_ms / 1_000
+        ),
+    };
     let text = format!(
-        "the writer {writer} {} with sending the changes of the service in {directory}, so a takeover would lose \
-         them: `pickbox status` there shows what they wait for",
-        behind_words(lag_ms)
+        "the writer {writer} {behind} with sending the changes of the service in {directory}, so a takeover would lose \
+         them: `pickbox status` there shows what they wait for"
     );
     Problem::new(ProblemKind::ServiceLagging, writer, text)
 }

@@ -46,7 +46,7 @@ impl LocalCopies {
     pub fn read(&mut self, path: &RelPath, size: u64, content: ContentId) -> Option<Vec<u8>> {
         let mut bytes = vec![0; usize::try_from(size).ok()?];
         self.file(path)?.read_exact_at(&mut bytes, 0).ok()?;
-        (ContentId::of(&bytes) == content).then_some(bytes)
+        (content.alike(&bytes) == content).then_some(bytes)
     }
 }
 
@@ -74,7 +74,7 @@ impl VerifiedFile {
         }
         let seed = RandomState::new().hash_one(size);
         let mut verified = Self { file, size, seed, checksums: Vec::new() };
-        let (mut hasher, mut piece, mut offset) = (Hasher::default(), Vec::new(), 0);
+        let (mut hasher, mut piece, mut offset) = (Hasher::like(content), Vec::new(), 0);
         while offset < size {
             let checksum = verified.read_piece(offset, &mut piece)?;
             verified.checksums.push(checksum);

@@ -29,7 +29,7 @@ impl NodeClient {
     /// # Errors
     /// If the node cannot be reached, or refuses.
     pub fn connect(target: &Target) -> Result<Self, CliError> {
-        let client = Client::new(vec![target.clone()]);
+        let client = Client::new(vec![target.clone()]).taking_trees();
         let mut node = Self { client, target: target.clone(), is_full: false };
         node.ask(Client::connect)?;
         Ok(node)

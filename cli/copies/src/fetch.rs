@@ -120,12 +120,13 @@ pub struct GrowingFile<'a> {
 }
 
 impl<'a> GrowingFile<'a> {
-    /// Keeps the first `size` bytes of a file, and goes on after them.
+    /// Keeps the first `size` bytes of a file, and goes on after them. It is to get `content`, or one with the same kind
+    /// of id.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn after(file: &'a File, size: u64) -> io::Result<Self> {
-        let mut hasher = Hasher::default();
+    pub fn after(file: &'a File, size: u64, content: ContentId) -> io::Result<Self> {
+        let mut hasher = Hasher::like(content);
         let former_size = file.stat()?.size;
         read_pieces(file, size, |piece| {
             hasher.update(piece);
@@ -170,9 +171,9 @@ impl Write for GrowingFile<'_> {
 #[must_use]
 pub fn copy(from: &File, to: &File, WantedFile { size, content, .. }: WantedFile<'_>) -> bool {
     let copy = || {
-        let mut growing = GrowingFile::after(to, 0)?;
+        let mut growing = GrowingFile::after(to, 0, content)?;
         if is_large(size) && growing.former_size == 0 && to.clone_from(from) {
-            return GrowingFile::after(to, size)?.is(content);
+            return GrowingFile::after(to, size, content)?.is(content);
         }
         read_pieces(from, size, |piece| growing.push(piece))?;
         growing.is(content)
@@ -186,7 +187,7 @@ fn download(
     WantedFile { path, size, content }: WantedFile<'_>,
     to: &File,
 ) -> Result<bool, CopyFailure> {
-    let mut growing = GrowingFile::after(to, 0)?;
+    let mut growing = GrowingFile::after(to, 0, content)?;
     for offset in (0..size).step_by(usize::try_from(READ_BYTES_MAX).unwrap_or(1)) {
         let len = u32::try_from(size - offset).unwrap_or(u32::MAX).min(READ_BYTES_MAX);
         let part = FilePart { path: path.clone(), offset, len };
@@ -206,7 +207,8 @@ fn assemble(
     let (chunks, begun) = (feed.chunks(path)?, local_chunks(to).unwrap_or_default());
     let done = chunks.iter().zip(&begun).take_while(|(wanted, (had, _))| *wanted == had).count();
     let (kept, rest) = chunks.split_at(done);
-    let mut growing = GrowingFile::after(to, kept.iter().map(|it| u64::from(it.len)).sum())?;
+    let mut growing =
+        GrowingFile::after(to, kept.iter().map(|it| u64::from(it.len)).sum(), content)?;
     // Otherwise a chunk that ends in a hole could not be read back.
     to.resize(size).map_err(io::Error::from)?;
     let mut places: HashMap<Chunk, (&File, u64)> = HashMap::new();

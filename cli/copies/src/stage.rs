@@ -250,7 +250,7 @@ impl Stager<'_> {
         };
         for (&needed, bytes) in batch.iter().zip(contents) {
             self.write(needed, |_, file| {
-                let mut growing = GrowingFile::after(file, 0)?;
+                let mut growing = GrowingFile::after(file, 0, needed.0.content)?;
                 growing.push(&bytes)?;
                 Ok(growing.is(needed.0.content)?)
             })?;
@@ -307,8 +307,8 @@ impl Stager<'_> {
         write: impl Fn(&mut dyn Supplier, &File) -> Result<bool, CopyFailure>,
     ) -> Result<(), CopyFailure> {
         let (name, file, is_whole) = if let Some((name, file)) = self.take_begun(content) {
-            let is_whole =
-                file.stat().is_ok_and(|it| it.size == size) && hash(&file, size) == Some(content);
+            let is_whole = file.stat().is_ok_and(|it| it.size == size)
+                && hash(&file, size, content) == Some(content);
             (name, file, is_whole)
         } else if let Some((name, file)) = self.patch_spare((wanted, entry), &write)? {
             (name, file, true)

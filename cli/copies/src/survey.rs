@@ -169,12 +169,22 @@ impl Surveyor<'_> {
             return Ok(Some(FoundEntry { stat, body: None, is_settled: false }));
         }
         let candidates = || ledger.bodies(&path).chain(wanted);
-        let has_size = |body: &Body| matches!(body, Body::File { size, .. } if *size == stat.size);
+        let of_its_size = |body: &Body| match *body {
+            Body::File { size, content } if size == stat.size => Some(content),
+            _ => None,
+        };
         let body = match stat.kind {
             Kind::Symlink => dir.read_link(name).ok().map(|(_, target)| Body::Symlink { target }),
-            Kind::File if candidates().any(has_size) => {
-                let content = dir.open_read(name).ok().and_then(|file| hash(&file, stat.size));
-                content.map(|content| Body::File { size: stat.size, content })
+            Kind::File => {
+                let mut kinds: Vec<_> = candidates().filter_map(of_its_size).collect();
+                kinds.sort_by_key(|it| it.is_tree());
+                kinds.dedup_by_key(|it| it.is_tree());
+                let read = |like| hash(&dir.open_read(name).ok()?, stat.size, like);
+                let found = kinds
+                    .into_iter()
+                    .filter_map(read)
+                    .find(|it| candidates().filter_map(of_its_size).any(|other| other == *it));
+                found.map(|content| Body::File { size: stat.size, content })
             }
             _ => None,
         };
@@ -200,8 +210,9 @@ pub(crate) fn is_untouched(known: &Stat, now: &Stat) -> bool {
     known.same_to_ctime(now) && (known.mode, known.ids()) == (now.mode, now.ids())
 }
 
-pub(crate) fn hash(file: &File, size: u64) -> Option<ContentId> {
-    let mut hasher = Hasher::default();
+/// The id of a file, of the same kind as `like`.
+pub(crate) fn hash(file: &File, size: u64, like: ContentId) -> Option<ContentId> {
+    let mut hasher = Hasher::like(like);
     let read = read_pieces(file, size, |piece| {
         hasher.update(piece);
         Ok(())

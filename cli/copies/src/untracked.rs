@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 
 use pickbox_admin::mirror::UntrackedFile;
+use pickbox_store::content_id::ContentId;
 use pickbox_store::folder::{Dir, Folder, FolderError};
 use pickbox_store::name::{Name, RelPath};
 use pickbox_store::record::Body;
@@ -53,7 +54,7 @@ fn copy(from: &Dir, name: &Name, into: &Dir) -> Result<(), CopyFailure> {
     }
     let (source, size) = (from.open_read(name)?, from.stat(name)?.size);
     let target = into.create_new(name)?;
-    let mut growing = GrowingFile::after(&target, 0)?;
+    let mut growing = GrowingFile::after(&target, 0, ContentId::of(&[]))?;
     let written = read_pieces(&source, size, |piece| growing.push(piece));
     Ok(written.and_then(|()| Ok(target.resize(size)?)).inspect_err(|_| drop(into.unlink(name)))?)
 }

@@ -5,6 +5,7 @@ use pickbox_admin::engine_request::{self, EngineRequest};
 use pickbox_admin::limits::PIECE_BYTES_MAX;
 use pickbox_admin::{Code, Node, Refusal, Reply, Request, Ticket};
 use pickbox_raft::api::Command;
+use pickbox_store::checksums::Checksums;
 use pickbox_store::engine::CAT_PIECE_BYTES;
 use pickbox_store::engine::ports::{Answer, Freshness, Query, Request as Asked};
 
@@ -16,6 +17,7 @@ const _: () = assert!(CAT_PIECE_BYTES == 1 << PIECE_BYTES_MAX.ilog2());
 /// What answers clients.
 #[derive(Debug)]
 pub(crate) struct DaemonNode {
+    pub(crate) checksums: Checksums,
     pub(crate) engine: Sender<Asked>,
     pub(crate) member_requests: Sender<MemberRequest>,
     pub(crate) log: pickbox_raft::Handle,
@@ -73,7 +75,9 @@ impl DaemonNode {
                     if is_barrier && is_removed() { removed() } else { refusal }
                 }));
             });
-        if let Err(error) = self.engine.try_send(Asked { query, freshness, reply }) {
+        if let Err(error) =
+            self.engine.try_send(self.checksums.translate(Asked { query, freshness, reply }))
+        {
             let Asked { reply, .. } = error.into_inner();
             reply(Answer::Busy);
         }

@@ -12,6 +12,7 @@ use pickbox_host::threads::{Ended, ThreadGroup};
 use pickbox_raft::bulk::{BulkError, BulkHandle};
 use pickbox_raft::disk::RealDisk;
 use pickbox_raft::{Parts, api, clock};
+use pickbox_store::checksums::Checksums;
 use pickbox_store::contents::ContentCommand;
 use pickbox_store::engine::ports::{Request, WatchRequest};
 use pickbox_store::engine::{Channels, ENGINE_TAG, Engine, Reached, Taken};
@@ -140,6 +141,7 @@ pub(super) fn spawn(threads: &mut ThreadGroup, daemon: DaemonParts) -> Result<Ru
         .start("apply", move || engine.run(&channels).err().map(|error| store_failure(&error)))?;
     let member_requests = spawn_members(threads, own, mirrors)?;
     startup_admin.hand_over_to(DaemonNode {
+        checksums: Checksums::new(requests.clone()),
         engine: requests,
         member_requests,
         log: running.log.clone(),

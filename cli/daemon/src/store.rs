@@ -57,7 +57,7 @@ impl Store {
             incarnation: me.incarnation,
             folder: Arc::new(folder.reopen()?),
             watched: Arc::new(state.child("quarantine")?),
-            staging: staging_dir,
+            staging: Arc::new(staging_dir),
             recovered,
             history: history.clone(),
             catalog: Box::new(index.reader()),

@@ -58,7 +58,7 @@ impl PathFollower<'_> {
     }
 
     fn client(&self) -> Client {
-        let mut client = Client::new(vec![self.hook.target.clone()]);
+        let mut client = Client::new(vec![self.hook.target.clone()]).taking_trees();
         // Each new connection must begin here, since the daemon may now belong to another cluster.
         client.patience = Duration::ZERO;
         client

@@ -262,7 +262,7 @@ impl Supplier for CopySource<'_> {
         {
             return Ok(true);
         }
-        let mut growing = GrowingFile::after(to, 0)?;
+        let mut growing = GrowingFile::after(to, 0, wanted.content)?;
         self.fetch(wanted, &mut growing)?;
         Ok(growing.is(wanted.content)?)
     }

@@ -9,6 +9,7 @@ use pickbox_client::{Session, SharedFlags};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{harmless, show_json, show_text};
 use pickbox_raft::terminal::shell_word;
+use pickbox_store::pattern::Pattern;
 use pickbox_store::rules::{Assignment, Following, Rule, ServiceDefaults};
 use serde::Serialize;
 
@@ -41,6 +42,10 @@ const FOLLOW_ALL: &str = "The rule `* follow=all` is set, so all ignored entries
 const FORMER_DEFAULTS: &str = "keeps the behaviour of version 0.4.0, so its files are sent one by one. To give it \
     cuts and the other new defaults, run this, and then restart `pickbox own` on its hosts:";
 
+/// The same for `defaults=0.5`.
+const WHOLE_FILES: &str = "keeps the behaviour of version 0.5.0, so each cut copies its changed files whole. To send \
+    only the changed blocks, run:";
+
 /// The ignored files that the cluster has. Daemons before 0.4.0 do not list them, and do not remove them either.
 fn ignored_files(session: &Session) -> Result<Vec<ReportedPath>, CliError> {
     match all_paths(session, "IGNORED") {
@@ -52,15 +57,17 @@ fn ignored_files(session: &Session) -> Result<Vec<ReportedPath>, CliError> {
 /// What the rules that an upgrade sets mean, each with the command that ends it.
 fn advice(session: &Session, shared: &SharedFlags) -> String {
     let rules = fetch_rules(session.target()).unwrap_or_default();
+    let of_service = |pattern: &Pattern, text| {
+        let command = format!("rule unset {} defaults", shell_word(pattern.as_str()));
+        (format!("The service in {} {text}", harmless(pattern.as_str())), command)
+    };
     let note = |Rule { pattern, assignment }: &Rule| {
         let (text, command) = match assignment {
             Assignment::Follow(Following::All) if pattern.as_str() == "*" => {
                 (FOLLOW_ALL.to_owned(), "rule set 'cache/' follow=none".to_owned())
             }
-            Assignment::Defaults(ServiceDefaults::Of040) => (
-                format!("The service in {} {FORMER_DEFAULTS}", harmless(pattern.as_str())),
-                format!("rule unset {} defaults", shell_word(pattern.as_str())),
-            ),
+            Assignment::Defaults(ServiceDefaults::Of040) => of_service(pattern, FORMER_DEFAULTS),
+            Assignment::Defaults(ServiceDefaults::Of050) => of_service(pattern, WHOLE_FILES),
             _ => return None,
         };
         Some(format!("{text}\n  {}\n", session.suggestion(shared, &command)))

@@ -23,7 +23,7 @@ use self::older::Wanted;
 use crate::shared::holds::pins::ServicePin;
 use crate::shared::revert::hindrances::{self, Concern, Unsent};
 use crate::shared::revert::job::{JobRequest, JobRun};
-use crate::shared::revert::services::cuts::CutServices;
+use crate::shared::revert::services::cuts::{CutServices, say_loss};
 
 /// Bring back an earlier version of a file or directory. The change reaches all hosts, and whatever it replaces is
 /// kept in the history.
@@ -194,7 +194,10 @@ impl RestoreRun<'_> {
             );
             self.is_exact = true;
         }
-        let at = &services.meant(&mut self.node, &self.path, at, Freshness::Fresh)?;
+        let (asked, at) = (at, &services.meant(&mut self.node, &self.path, at, Freshness::Fresh)?);
+        if self.arguments.dry_run && services.at(&self.path).is_some() {
+            say_loss(&mut self.node, &self.path, asked, at)?;
+        }
         let moment = AtArgument(at.clone());
         let wanted = match at {
             _ if self.is_exact => None,

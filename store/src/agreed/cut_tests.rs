@@ -14,6 +14,7 @@ use crate::locks::LockOp;
 use crate::op::{Incoming, Op, Outcome, Refusal};
 use crate::pattern::Pattern;
 use crate::rules::RuleChange;
+use crate::rules::ServiceDefaults;
 use crate::services::{ServiceAction, ServiceChange, TurnReport};
 
 const TOKEN: LogIndex = LogIndex::new(3);
@@ -37,7 +38,7 @@ fn world() -> World {
 }
 
 #[test]
-fn a_raise_keeps_the_defaults_only_of_a_service_that_ran_as_in_0_4_0() {
+fn a_raise_keeps_the_defaults_with_which_a_service_has_run() {
     let mut former = World::new();
     former.change(1, vec![Op::Raise(Level::UNTRACK)]);
     former.outcome(1, Op::Lock(LockOp::Take { path: rel("app"), ttl_ms: 10_000 }));
@@ -45,9 +46,10 @@ fn a_raise_keeps_the_defaults_only_of_a_service_that_ran_as_in_0_4_0() {
         1,
         vec![Op::Rule(RuleChange::Claim(Pattern::of_path(&rel("app")).unwrap(), TOKEN))],
     );
-    for (mut world, keeps) in [(former, true), (world(), false)] {
+    for (mut world, keeps) in [(former, ServiceDefaults::Of040), (world(), ServiceDefaults::Of050)]
+    {
         world.change(1, vec![Op::Raise(Level::DEFAULTS)]);
-        assert_eq!(world.index.rules().has_former_defaults(&rel("app")), keeps);
+        assert_eq!(world.index.rules().policy(b"app", true).defaults, keeps);
     }
 }
 

@@ -23,17 +23,20 @@ impl Namespace<'_, '_> {
         }
     }
 
-    /// Gives the services that have only run as in 0.4.0 the rule that keeps them so, as far as there is room for it.
+    /// Gives each service the rule that keeps the behaviour which it has had, as far as there is room for it.
     pub(super) fn keep_service_defaults(&mut self) {
         let mut rules = self.rules().clone();
         for Rule { pattern, assignment } in self.rules().all() {
             let record = pattern.path().and_then(|it| self.state.services.at(&it));
-            if matches!(assignment, Assignment::Writer(Writer { lock: Some(_), .. }))
-                && !record.is_some_and(ServiceRecord::has_reports)
-            {
-                let former = vec![Assignment::Defaults(ServiceDefaults::Of040)];
-                rules = rules.changed(&RuleChange::Set(pattern.clone(), former)).unwrap_or(rules);
-            }
+            let former = match assignment {
+                Assignment::Writer(_) if record.is_some_and(ServiceRecord::has_reports) => {
+                    ServiceDefaults::Of050
+                }
+                Assignment::Writer(Writer { lock: Some(_), .. }) => ServiceDefaults::Of040,
+                _ => continue,
+            };
+            let change = RuleChange::Set(pattern.clone(), vec![Assignment::Defaults(former)]);
+            rules = rules.changed(&change).unwrap_or(rules);
         }
         self.state.rules = Arc::new(rules);
     }

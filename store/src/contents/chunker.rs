@@ -27,6 +27,11 @@ impl Chunker {
         Self { size, chunks: Vec::new(), hasher: Hasher::default(), expected: Vec::new() }
     }
 
+    /// Has the content named by an id of the same kind as this one.
+    pub(crate) fn name_like(&mut self, id: ContentId) {
+        self.hasher = Hasher::like(id);
+    }
+
     /// Where the next bytes must begin.
     pub(crate) fn offset(&self) -> u64 {
         self.chunks.last().map_or(0, Chunk::end)
@@ -47,7 +52,7 @@ impl Chunker {
             let zeros = Chunk::of_zeros(self.offset(), rest).inspect(|_| self.expected.clear());
             let known = zeros.or_else(|| self.take_expected(rest));
             // The name of the first chunk is a state of the content's hash.
-            let shares_hash = known.is_none() && self.chunks.is_empty();
+            let shares_hash = known.is_none() && self.chunks.is_empty() && !self.hasher.is_tree();
             let chunk = match known {
                 Some(chunk) => chunk,
                 None if shares_hash => Chunk::hashed_with(&mut self.hasher, 0, first_chunk(rest)),

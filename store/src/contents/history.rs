@@ -2,7 +2,8 @@
 //!
 //! The *list* of versions is a part of the agreed picture. This directory is each node's own store of their bytes. A
 //! displaced file becomes an object by one rename, unless it is on another mount (`copying`). It keeps its mtime.
-//! Small contents are also in `packs`, because a program may overwrite the file.
+//! Small contents are also in `packs`, because a program may overwrite the file. Versions that have travelled as
+//! [patches](crate::patches) are kept as those.
 //!
 //! Contents that a snapshot pins stay. The rest is bounded (`room`, `quota`), and shrinks before anything else is refused for
 //! lack of bytes or inodes (`trimming` for objects, `recycling` for packs). Most versions of a busy file stay only until
@@ -24,7 +25,7 @@ mod trimming;
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crossbeam_channel::{Receiver, Sender, bounded};
 use rustix::io::Errno;
@@ -32,12 +33,14 @@ use rustix::io::Errno;
 use self::durability::Syncs;
 use self::packs::{PACKS_MAX, Packs};
 use self::room::Removable;
-use super::staging::hash_file;
+use super::staging::hash_file_with;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::folder::{Dir, File, FolderError, Found, Kind, Properties, Space, Stat};
+use crate::hasher::Hasher;
 use crate::index::{Claims, IndexError, Reader};
 use crate::name::Name;
 use crate::owner::Ids;
+use crate::patches::PatchStore;
 use crate::snapshots::NamedSnapshot;
 use crate::time::Time;
 
@@ -63,6 +66,7 @@ pub struct HistoryStore {
     moves: Mutex<()>,
     usage: Mutex<Usage>,
     packs: Mutex<Packs>,
+    patches: Arc<PatchStore>,
     has_reflinks: AtomicBool,
     /// Signals that the history is too large: the listener must call [`HistoryStore::trim`].
     trim_requests: (Sender<()>, Receiver<()>),
@@ -94,6 +98,8 @@ struct Usage {
     borrowed: HistorySize,
     /// The same for reserved cuts, beside the ceiling too.
     reserved: HistorySize,
+    /// What the patches of old versions were last found to take.
+    patched: HistorySize,
     /// Free bytes needed by a file that was refused.
     wanted: u64,
     /// The same if the reason may have been a quota.
@@ -186,6 +192,7 @@ impl HistoryStore {
             size: None,
             borrowed: HistorySize::default(),
             reserved: HistorySize::default(),
+            patched: HistorySize::default(),
             wanted: 0,
             refused: 0,
             quota: HistorySize::ALL,
@@ -198,6 +205,7 @@ impl HistoryStore {
         let store = Self {
             owner: dir.stat_self()?.ids(),
             packs: Mutex::new(Packs::open(&dir)?),
+            patches: Arc::new(PatchStore::open(dir.reopen()?)?),
             dir,
             moves: Mutex::new(()),
             usage: Mutex::new(usage),
@@ -232,10 +240,17 @@ impl HistoryStore {
             && usage.fits((usage.limit.versions, usage.limit.ceiling))
     }
 
-    /// The space that all objects take.
+    /// The space that all objects and patches take.
     #[must_use]
     pub fn held(&self) -> HistorySize {
-        self.usage().held
+        let patches = self.patches.held();
+        self.usage().held.plus(patches)
+    }
+
+    /// The versions that are kept as patches.
+    #[must_use]
+    pub fn patches(&self) -> &Arc<PatchStore> {
+        &self.patches
     }
 
     /// The space of the objects that snapshots pin.
@@ -267,7 +282,8 @@ impl HistoryStore {
         #[cfg(test)]
         let space = self.usage().space.unwrap_or(space);
         let packed_bytes = self.packed_bytes();
-        let removable = Removable { versions: self.usage().unpinned(), packed_bytes };
+        let patched = self.usage().patched;
+        let removable = Removable { versions: self.usage().unpinned().plus(patched), packed_bytes };
         let size = self.usage().size;
         Ok(Allowance::of(&space, removable, wanted, size).under(self.usage().quota, packed_bytes))
     }
@@ -369,6 +385,9 @@ impl HistoryStore {
         file: Option<&File>,
         content: ContentId,
     ) -> Result<Stored, FolderError> {
+        if self.patches.has(content) {
+            return from.unlink(name).map(|()| Stored::Known);
+        }
         let stat = file.and_then(|file| file.stat().ok()).map_or_else(|| from.stat(name), Ok)?;
         self.take_ownership((from, name), file, &stat);
         let _moves = lock(&self.moves);
@@ -553,11 +572,11 @@ impl HistoryStore {
         self.dir.open_dir(&group).ok()?.open_read(&object).ok()
     }
 
-    /// Whether an object or a pack has this content. Does not read it.
+    /// Whether an object, a pack or patches have this content. Does not read it.
     #[must_use]
     pub fn has_version(&self, content: ContentId) -> bool {
         let is_packed = self.packs().lists(content);
-        is_packed || self.has(content)
+        is_packed || self.has(content) || self.patches.has(content)
     }
 
     /// Whether a pinned content is here. If the committed index has the pin, it stays from now on.
@@ -565,7 +584,9 @@ impl HistoryStore {
         let _moves = lock(&self.moves);
         let stat = self.open_object(content).and_then(|file| file.stat().ok());
         // A power outage may have left an object short.
-        stat.is_some_and(|stat| stat.size == size) || self.read_packed(content).is_some()
+        stat.is_some_and(|stat| stat.size == size)
+            || self.read_packed(content).is_some()
+            || self.patches.has(content)
     }
 
     /// The verified bytes of a content, if a pack has them.
@@ -588,7 +609,8 @@ impl HistoryStore {
     /// When the disk fails.
     pub fn open_verified(&self, content: ContentId) -> Result<HistoryObject, FolderError> {
         let Some(file) = self.open_object(content) else { return Ok(HistoryObject::Absent) };
-        let (actual, _) = hash_file(&file).map_err(|error| self.failure(&error))?;
+        let (actual, _) =
+            hash_file_with(&file, Hasher::like(content)).map_err(|error| self.failure(&error))?;
         if actual == content {
             return Ok(HistoryObject::Intact(file));
         }
@@ -598,7 +620,7 @@ impl HistoryStore {
     }
 
     /// Removes a content from every place in the history: its object, and its copies in packs, which are overwritten.
-    /// Snapshots do not protect it.
+    /// Its patch goes with the next trim. Snapshots do not protect it.
     ///
     /// # Errors
     /// When the disk refuses.
@@ -606,6 +628,9 @@ impl HistoryStore {
         let _moves = lock(&self.moves);
         self.packs().erase(&self.dir, content).map_err(|error| self.failure(&error))?;
         self.usage().removals += 1;
+        if self.patches.forget(content) {
+            self.request_trim();
+        }
         self.unlink_object(content)
     }
 

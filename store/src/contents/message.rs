@@ -1,7 +1,7 @@
 //! The messages between the content workers of two nodes.
 //!
-//! A frame is one version byte and a postcard-encoded [`Message`]. In [`Message::Piece`], [`Message::Small`] and
-//! [`Message::Chunks`], raw bytes follow. See docs/internals/format.md.
+//! A frame is one version byte and a postcard-encoded [`Message`]. In [`Message::Piece`], [`Message::Small`],
+//! [`Message::Chunks`] and [`Message::GetPatch`], raw bytes follow. See docs/internals/format.md.
 
 use pickbox_raft::core::ids::{Incarnation, Index};
 use serde::{Deserialize, Serialize};
@@ -205,6 +205,28 @@ pub enum Message {
     /// The sender's threads have lately waited about so many microseconds for a processor. Its pieces are late by that
     /// much without any queue on the link.
     Load(u32),
+    /// Follows the offer of a [patch](crate::patches). The receiver answers [`Self::Have`] once it has the version.
+    Patch {
+        /// The offer.
+        id: OfferId,
+        /// The version that it leads to.
+        version: ContentId,
+    },
+    /// A request for the patch from one version to another. The [sums](crate::patches::Summary) of the first follow the
+    /// header.
+    GetPatch {
+        /// The version that the sender has, if any.
+        basis: Option<ContentId>,
+        /// The one that it wants.
+        version: ContentId,
+    },
+    /// The answer to that.
+    PatchIs {
+        /// The wanted version.
+        version: ContentId,
+        /// The patch as a content that can be fetched, with its size. `None` if this host cannot make it.
+        patch: Option<(ContentId, u64)>,
+    },
 }
 
 /// How a page of a list may be sent.
@@ -277,6 +299,7 @@ fn check(message: &Message, payload: &[u8]) -> Result<(), BadFrame> {
         Message::Summary { page, .. } => {
             payload.is_empty() && usize::from(page.count) <= PAGE_CHUNKS_MAX
         }
+        Message::GetPatch { .. } => payload.len() <= PIECE_BYTES,
         _ => payload.is_empty(),
     };
     ok.then_some(()).ok_or(BadFrame::Payload)

@@ -16,6 +16,9 @@
 //! or old version on its disk has, and requests only the rest. Lists and their index are hints: a content gets its name
 //! from the SHA-256 of all its bytes.
 //!
+//! **Patches.** A file of a service that changes in place is offered as a [patch](crate::patches), which travels like any
+//! content. A host that lacks its former version asks a peer for another patch, from whatever it has.
+//!
 //! Receivers pull, so each limits what is on its way to it. After a lost connection or a restart, a transfer goes on
 //! with the chunks that it lacks.
 //!
@@ -175,6 +178,10 @@ impl OfferedFile {
 pub enum Reading {
     /// From the file itself. Any change ends the offer.
     InPlace,
+    /// The same only for its id, which is of the same kind as this one. The offer has no peers.
+    Like(ContentId),
+    /// The file is the [patch](crate::patches) that leads to this version. A host counts once it has that version.
+    Patch(ContentId),
     /// From a private copy. Only a change while the copy is made ends the offer.
     Snapshot,
     /// From a private copy of whatever file is at the path, even if it changes meanwhile. The copy of a file that only
@@ -229,6 +236,8 @@ pub enum FetchForm {
     /// Also as [`ContentEvent::Bytes`], if it is small and comes from a peer. Then its file is written once and renamed
     /// once, like one from the log.
     StagedOrBytes,
+    /// Also as [`ContentEvent::Patchable`], if it is named by a tree.
+    StagedOrPatches,
 }
 
 /// Commands of the engine to the worker.
@@ -309,6 +318,8 @@ pub enum ContentCommand {
     Check(Box<LocalFile>),
     /// A later version of this content is about to be fetched: its chunks should be in the index.
     Basis(ContentId),
+    /// A version that is named by a tree is about to be fetched for the file at this path, which has this content here.
+    PatchHint(ContentId, RelPath, Option<ContentId>),
     /// Check this node's disk now. Answered by [`ContentEvent::Scrubbed`].
     Scrub(ScrubKind),
     /// Remove the partial files that are kept for another attempt.
@@ -382,6 +393,8 @@ pub enum ContentEvent {
     Fetched(ContentId),
     /// The verified bytes of a small content: see [`FetchForm::StagedOrBytes`]. The fetch is over.
     Bytes(ContentId, Vec<u8>),
+    /// The history has the [patches](crate::patches) of this version. The fetch is over.
+    Patchable(ContentId),
     /// The content could not be fetched yet. The worker keeps trying.
     FetchFailed {
         /// The content.

@@ -73,9 +73,8 @@ pub fn recover(dir: &Dir) -> Result<Vec<Recovered>, FolderError> {
             remnants::set_aside(dir, &name)?;
         } else if let Some(content) = parse_staged(&name) {
             let file = dir.open_read(&name)?;
-            let (actual, size) = hash_file(&file).map_err(|_| FolderError::Other {
-                path: dir.path().join(&name),
-                errno: Errno::IO,
+            let (actual, size) = hash_file_with(&file, Hasher::like(content)).map_err(|_| {
+                FolderError::Other { path: dir.path().join(&name), errno: Errno::IO }
             })?;
             let integrity = if actual == content {
                 Integrity::Intact
@@ -113,7 +112,11 @@ pub(crate) fn parse_staged(name: &Name) -> Option<ContentId> {
 /// # Errors
 /// When it cannot be read.
 pub fn hash_file(file: &File) -> std::io::Result<(ContentId, u64)> {
-    let mut hasher = Hasher::default();
+    hash_file_with(file, Hasher::default())
+}
+
+/// The same for any kind of id.
+pub(crate) fn hash_file_with(file: &File, mut hasher: Hasher) -> std::io::Result<(ContentId, u64)> {
     // A start may hash a hundred thousand small files.
     let size = usize::try_from(file.stat()?.size).unwrap_or(PIECE_BYTES);
     let mut buffer = vec![0; size.clamp(4096, PIECE_BYTES)];
@@ -200,7 +203,7 @@ impl Partial {
             patched_in: None,
             written: 0,
             flushed: 0,
-            hasher: Hasher::default(),
+            hasher: hasher_for(key),
         };
         if size <= INLINE_BYTES_MAX {
             // It is written by one call, which tells as soon whether there is room.
@@ -263,7 +266,7 @@ impl Partial {
             patched_in: None,
             written: 0,
             flushed: 0,
-            hasher: Hasher::default(),
+            hasher: hasher_for(key),
         })
     }
 
@@ -402,7 +405,7 @@ impl Partial {
             other => return other,
         }
         let older = dir.open_read(name)?;
-        let (actual, _) = hash_file(&older).map_err(|error| {
+        let (actual, _) = hash_file_with(&older, Hasher::like(content)).map_err(|error| {
             let errno = Errno::from_io_error(&error).unwrap_or(Errno::IO);
             FolderError::from_errno(dir.path().clone(), errno)
         })?;
@@ -429,6 +432,10 @@ impl Partial {
             log::warn!("cannot remove a partially received file: {error}");
         }
     }
+}
+
+fn hasher_for(key: PullKey) -> Hasher {
+    if let PullKey::Content(content) = key { Hasher::like(content) } else { Hasher::default() }
 }
 
 fn partial_name(key: PullKey) -> Option<Name> {

@@ -141,6 +141,10 @@ impl LagView for Engine {
         self.cuts.status(directory, self.clock.now_ms)
     }
 
+    fn sends_patches(&self, directory: &RelPath) -> bool {
+        self.cuts.covers(directory) && self.index.rules().has_patches(directory, self.index.level())
+    }
+
     fn report_of_writer(&self, directory: &RelPath) -> Option<&ServiceProgress> {
         let since_ms = self.clock.now_ms.saturating_sub(REPORT_VALID_MS);
         let mut all = self.cluster.peer_statuses.heard_since(since_ms).flat_map(|it| &it.services);

@@ -40,11 +40,12 @@ impl Engine {
         self.report()
     }
 
-    /// Takes up the work that others wait for: readers, writes into databases, and the pauses of services.
+    /// Takes up the work that others wait for: readers, writes into databases, patches, and the pauses of services.
     fn follow_threads(&mut self) -> Result<(), Fatal> {
         self.ending_pass()?;
         self.readers_pass()?;
         self.end_database_writes(Duration::ZERO)?;
+        self.end_patch_jobs(Duration::ZERO)?;
         self.cuts_pass()
     }
 

@@ -65,6 +65,7 @@ names! { of_file(Option<&WaitReason>), FILES:
     Some(WaitReason::Look(..)) => "a file waits: for a look",
     Some(WaitReason::Retry) => "a file waits: for the next attempt",
     Some(WaitReason::Stranded) => "a file waits: its former version is stranded",
+    Some(WaitReason::Patching) => "a file waits: for its patches to be written",
     Some(WaitReason::RemovalsFirst) => "a file waits: for removals inside it",
     Some(WaitReason::DirectoryFirst) => "a file waits: for a subdirectory to move out",
     Some(WaitReason::Repeats { .. }) => "a file waits: it repeats",

@@ -37,8 +37,10 @@ impl Engine {
     /// # Errors
     /// When the index, the journal or the state directory fails: the node must stop.
     pub fn run(mut self, channels: &Channels) -> Result<(), Fatal> {
-        let ended =
-            self.run_until_stop(channels).and_then(|()| self.end_database_writes(Duration::MAX));
+        let ended = self
+            .run_until_stop(channels)
+            .and_then(|()| self.end_database_writes(Duration::MAX))
+            .and_then(|()| self.end_patch_jobs(Duration::MAX));
         if let Err(error) = ended.and_then(|()| self.save_doubts()) {
             self.index.abandon();
             return Err(error);
@@ -234,7 +236,7 @@ impl Engine {
                 Ok(()) => return ControlFlow::Break(()),
                 Err(_) => None,
             },
-            recv(self.cut_bell.heard) -> _ => None,
+            recv(self.bell.heard) -> _ => None,
             recv(channels.deliveries) -> delivery => delivery.ok().map(Event::Log),
             recv(channels.requests) -> request => request.ok().map(Event::Request),
             recv(channels.contents) -> event => event.ok().map(Event::Content),

@@ -4,11 +4,11 @@ use std::collections::VecDeque;
 
 use pickbox_raft::core::ids::{Incarnation, NodeId};
 
+use crate::background::Bell;
 use crate::content_id::ContentId;
 use crate::engine::clients::Clients;
 use crate::engine::clock::Clock;
 use crate::engine::cluster::{ClusterState, Metrics};
-use crate::engine::cut_adapter::Bell;
 use crate::engine::cuts::Cuts;
 use crate::engine::databases::Databases;
 use crate::engine::deletions::Deletions;
@@ -61,7 +61,7 @@ pub struct Engine {
     pub(super) writers: Writers,
     pub(super) lags: Lags,
     pub(super) cuts: Cuts,
-    pub(super) cut_bell: Bell,
+    pub(super) bell: Bell,
     pub(super) metrics: Metrics,
 }
 

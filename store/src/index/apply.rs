@@ -6,6 +6,7 @@ use pickbox_raft::core::members::Members;
 
 use super::error::IndexError;
 use super::{CHANGES_PER_COMMIT, Index, NO_TRANSACTION};
+use crate::agreed::level::Level;
 use crate::agreed::payload;
 use crate::agreed::{ChangeContext, Effects, Namespace};
 use crate::op::{Change, Op, Outcome};
@@ -140,13 +141,21 @@ impl Index {
         origin: NodeId,
         change: &Change,
     ) -> Result<Effects, IndexError> {
+        // A cut bears the time of its pause, as far as the changes since then let it.
+        let is_cut =
+            self.state.level >= Level::DEFAULTS && matches!(change.ops.first(), Some(Op::Cut(_)));
+        let wall_ms = match self.past() {
+            Some(past) if is_cut => past.time_of_cut(change.wall_ms),
+            Some(past) => past.time_of_entry(change.wall_ms),
+            None => change.wall_ms,
+        };
         let context = ChangeContext {
             origin,
             origin_name: self.state.sessions.name_of(origin, &self.state.members),
             index: entry.index,
             epoch: self.state.epoch,
             level: self.state.level,
-            wall_ms: self.past().map_or(change.wall_ms, |past| past.time_of_entry(change.wall_ms)),
+            wall_ms,
         };
         let effects = self.txn.as_mut().ok_or(NO_TRANSACTION)?.change_agreed(|tables| {
             Namespace::new(tables, &mut self.state, &mut self.directories, context).change(change)

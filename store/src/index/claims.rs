@@ -121,7 +121,27 @@ impl Claims {
         Ok(first.is_some_and(|(key, _)| key.value().0.starts_with(prefix)))
     }
 
-    /// The same for the list of versions.
+    /// Whether a current file of a service has a content.
+    pub(crate) fn is_current_in_service(&self, content: ContentId) -> Result<bool, IndexError> {
+        let Some(tables) = &self.0 else { return Ok(false) };
+        for row in
+            tables.contents.range((&content.0, 0)..=(&content.0, u128::MAX))?.take(HOLDERS_MAX)
+        {
+            let (mut file, mut names) = (FileId::from_number(row?.0.value().1), Vec::new());
+            while file != FileId::ROOT
+                && let Some(record) = tables::record(&tables.records, file)?
+            {
+                names.push(record.name);
+                file = record.parent;
+            }
+            if self.is_of_service(&RelPath::root().join_all(names.iter().rev())) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether the list of versions has a content whose hash begins with these bytes.
     pub(crate) fn is_listed(&self, prefix: &[u8]) -> Result<bool, IndexError> {
         let Some(tables) = &self.0 else { return Ok(false) };
         let prefix = [b"c", prefix].concat();
@@ -244,7 +264,8 @@ impl Claims {
                 _ => break,
             }
         }
-        let has_cuts = |it: &ServiceRecord| path.is_within(&it.directory) && it.was_cut_at(key.index);
+        let has_cuts =
+            |it: &ServiceRecord| path.is_within(&it.directory) && it.was_cut_at(key.index);
         let is_interim = if tables.services.all().iter().any(has_cuts) {
             interim::is_interim_under_cuts
         } else {

@@ -12,9 +12,13 @@ use crate::contents::staging::fits;
 use crate::folder::{Dir, File, free_bytes};
 use crate::hasher::Hasher;
 use crate::name::Name;
+use crate::patches::{Tree, each_block};
 
 /// A piece stays in the processor's cache between its read and its write.
 const PIECE_BYTES: usize = 256 * 1024;
+
+/// Comparing so many bytes takes about as long as copying one.
+pub(crate) const COMPARED_PER_COPIED: u64 = 8;
 
 /// A smaller file is not cloned: that waits for the disk, and makes the next writes to the file slower.
 const CLONED_BYTES_MIN: u64 = 1 << 20;
@@ -92,13 +96,66 @@ impl Copier {
         Ok(())
     }
 
-    pub(super) fn hash(&mut self, file: &File, size: u64) -> Result<ContentId, Obstacle> {
-        let mut hasher = Hasher::default();
+    pub(super) fn hash(
+        &mut self,
+        file: &File,
+        size: u64,
+        mut hasher: Hasher,
+    ) -> Result<ContentId, Obstacle> {
         self.read(file, 0..size, |piece, _| {
             hasher.update(piece);
             Ok(())
         })?;
         Ok(hasher.finish())
+    }
+
+    /// Visits the blocks among the first `size` bytes of a file that differ from a tree.
+    fn each_changed(
+        &mut self,
+        (file, size): (&File, u64),
+        tree: &Tree,
+        mut visit: impl FnMut(&mut Self, usize, &[u8]) -> Result<(), Obstacle>,
+    ) -> Result<(), Obstacle> {
+        self.read_bytes += size / COMPARED_PER_COPIED;
+        each_block(file, size, |number, block| match tree.leaf(number).matches(block) {
+            _ if self.is_cancelled() => Err(Obstacle::Changed),
+            true => Ok(()),
+            false => visit(self, number, block),
+        })
+    }
+
+    /// Whether a file of the tree's size has its version.
+    pub(super) fn equals(&mut self, file: &File, tree: &Tree) -> Result<bool, Obstacle> {
+        match self.each_changed((file, tree.size()), tree, |_, _, _| Err(Obstacle::Changed)) {
+            Err(Obstacle::Changed) => Ok(false),
+            other => other.map(|()| true),
+        }
+    }
+
+    /// Copies those blocks one after the other, and returns their numbers too.
+    pub(super) fn copy_changed(
+        &mut self,
+        file: &File,
+        size: u64,
+        tree: &Tree,
+    ) -> Result<(Vec<usize>, StagedCopy), Obstacle> {
+        let (mut numbers, mut copy, mut piece) = (Vec::new(), self.create()?, Vec::new());
+        let target = copy.open()?;
+        let mut append = |copier: &mut Self, piece: &mut Vec<u8>| {
+            let bytes = u64::try_from(piece.len()).unwrap_or(u64::MAX);
+            copier.take_room(&copy, bytes)?;
+            target.write_all_at(piece, copy.stat.size)?;
+            copy.stat.size += bytes;
+            piece.clear();
+            Ok::<_, Obstacle>(())
+        };
+        self.each_changed((file, size), tree, |copier, number, block| {
+            numbers.push(number);
+            piece.extend_from_slice(block);
+            if piece.len() < PIECE_BYTES { Ok(()) } else { append(copier, &mut piece) }
+        })?;
+        append(self, &mut piece)?;
+        Ok((numbers, copy))
     }
 
     /// Clones or copies the first `size` bytes of a file. Overwriting a `former` copy is quicker than filling a new one.
@@ -125,7 +182,7 @@ impl Copier {
         self.update(&mut copy, file, size, 0..size).map(|()| copy)
     }
 
-    fn create(&mut self) -> Result<StagedCopy, Obstacle> {
+    pub(super) fn create(&mut self) -> Result<StagedCopy, Obstacle> {
         let (stat, place) = if self.memory.is_some() {
             let file = File::in_memory()?;
             (file.stat()?, CutCopy::Memory(Arc::new(file)))

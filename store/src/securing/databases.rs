@@ -115,6 +115,7 @@ fn look_at(order: &FileOrder, source: &Source) -> Result<(OpenDatabase, Secured)
         writer: order.writer(has_other_writer).map(|_| IoMode::Synchronous),
         database: Some(Box::new(SecuredDatabase { header: database.header, stamp })),
         remainder: None,
+        patch: None,
     };
     Ok((database, secured))
 }

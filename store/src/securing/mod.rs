@@ -5,19 +5,23 @@
 
 mod copier;
 mod databases;
+mod patching;
 mod secured;
 #[cfg(test)]
 mod tests;
 
 use std::time::Duration;
 
-pub(crate) use self::copier::Copier;
+pub(crate) use self::copier::{COMPARED_PER_COPIED, Copier};
+use self::patching::Compared;
+pub(crate) use self::patching::PatchStart;
 pub(crate) use self::secured::{Obstacle, Secured, SecuredBytes, Trust};
 use self::secured::{Remainder, StagedCopy, read_whole};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::cuts::WriteAccess;
 use crate::cuts::open::{IoMode, OpenFile};
 use crate::folder::{Dir, File, Folder, Stat};
+use crate::hasher::Hasher;
 use crate::ignored::is_ignore_file;
 use crate::lease::Lease;
 use crate::name::{Name, RelPath};
@@ -51,6 +55,8 @@ pub(crate) struct FileOrder {
     pub(crate) open: Option<OpenFile>,
     /// A content of the log that it probably has.
     pub(crate) expected: Option<ContentId>,
+    /// If it travels as a patch.
+    pub(crate) patch: Option<PatchStart>,
     /// The result of an earlier job.
     pub(crate) earlier: Option<Secured>,
 }
@@ -149,7 +155,10 @@ impl Securer {
             return;
         }
         match self.open(&order.path).and_then(|source| step(self, &mut order, &source)) {
-            Ok(Some(secured)) => {
+            Ok(Some(mut secured)) => {
+                let has_bytes =
+                    matches!(secured.bytes, SecuredBytes::Copy(_) | SecuredBytes::Blocks(_));
+                secured.patch = order.patch.take().filter(|_| has_bytes);
                 self.done.outdated.extend(order.take_copy());
                 self.done.secured.push((order.path, secured));
             }
@@ -191,8 +200,13 @@ impl Securer {
             writer: order.writer(has_other_writer),
             database: None,
             remainder: None,
+            patch: None,
         };
-        if self.is_as_expected(order, file, stat.size)? {
+        // The comparison of a file that is patched answers that too.
+        let former = order.patch.as_ref().and_then(|it| it.former.as_ref()).map(|it| it.version);
+        let is_compared =
+            former == order.expected && !self.has_reflinks && order.method != Method::CopyInPause;
+        if !is_compared && self.is_as_expected(order, file, stat.size)? {
             return Ok(Some(secured));
         }
         // Rules are in force where their entry is applied, so they have to be inside it.
@@ -203,6 +217,11 @@ impl Securer {
                 bytes: SecuredBytes::Memory(read_whole(file, stat.size)?),
                 ..secured
             }));
+        }
+        match self.compare_blocks(order, file, stat.size)? {
+            Compared::Now(bytes) => return Ok(Some(Secured { bytes, ..secured })),
+            Compared::InPause => return Ok(None),
+            Compared::Afterwards => {}
         }
         let has_only_grown = order.earlier.as_ref().is_some_and(|it| {
             it.stat.same_content_hint(&stat)
@@ -256,9 +275,12 @@ impl Securer {
         size: u64,
     ) -> Result<bool, Obstacle> {
         let may_hash = self.round != Round::Pause || size <= INLINE_BYTES_MAX;
-        Ok(may_hash
-            && order.expected.is_some()
-            && Some(self.copier.hash(file, size)?) == order.expected)
+        let Some(expected) = order.expected.filter(|_| may_hash) else { return Ok(false) };
+        let compared =
+            order.patch.as_ref().and_then(|it| self.has_version(it, expected, file, size));
+        compared.unwrap_or_else(|| {
+            Ok(self.copier.hash(file, size, Hasher::like(expected))? == expected)
+        })
     }
 
     fn copy(

@@ -5,12 +5,15 @@ use std::sync::Arc;
 
 use rustix::io::Errno;
 
+use super::Copier;
+use super::patching::{MadePatch, PatchStart};
 use crate::content_id::INLINE_BYTES_MAX;
 use crate::contents::CutCopy;
 use crate::contents::PIECE_BYTES;
 use crate::contents::live_file::slice_of;
 use crate::cuts::open::IoMode;
 use crate::folder::{Dir, File, FolderError, Stat};
+use crate::patches::ChangedBlocks;
 use crate::sqlite::files::DatabaseStamp;
 use crate::sqlite::paused::apply_side_file;
 use crate::sqlite::{DatabaseHeader, SideFile};
@@ -88,6 +91,9 @@ pub(crate) enum SecuredBytes {
     Expected,
     Memory(Vec<u8>),
     Copy(StagedCopy),
+    /// Those that differ from a former version are in this file.
+    Blocks(Box<(ChangedBlocks, StagedCopy)>),
+    Patch(Box<MadePatch>),
     /// Only in the file itself.
     InPlace,
 }
@@ -133,16 +139,23 @@ pub(crate) struct Secured {
     /// A database is complete only with the side file that it has in the pause.
     pub(crate) database: Option<Box<SecuredDatabase>>,
     pub(super) remainder: Option<Box<Remainder>>,
+    /// If its bytes have yet to become a patch.
+    pub(crate) patch: Option<PatchStart>,
 }
 
 impl Secured {
     /// Whether it needs [`Self::finish`].
     pub(crate) fn is_unfinished(&self) -> bool {
-        self.remainder.is_some() || self.database.is_some()
+        self.remainder.is_some() || self.database.is_some() || self.patch.is_some()
     }
 
     /// Does the work that is left after the pause.
-    pub(crate) fn finish(&mut self) -> Result<(), Obstacle> {
+    pub(crate) fn finish(&mut self, copier: &mut Copier) -> Result<(), Obstacle> {
+        self.finish_copy()?;
+        self.make_patch(copier)
+    }
+
+    pub(super) fn finish_copy(&mut self) -> Result<(), Obstacle> {
         let SecuredBytes::Copy(copy) = &mut self.bytes else { return Ok(()) };
         let file = copy.open()?;
         match self.remainder.take().as_deref() {

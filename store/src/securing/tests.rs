@@ -47,6 +47,7 @@ impl Rig {
             method,
             open: Some(WriteAccess::Appends.into()),
             expected: None,
+            patch: None,
             earlier,
         };
         let (_, earlier) = securer(Round::Last, 1).run(vec![order(None)]).secured.remove(0);
@@ -57,7 +58,7 @@ impl Rig {
     }
 
     fn finish(&self, mut secured: Secured) -> Result<Vec<u8>, Obstacle> {
-        secured.finish()?;
+        secured.finish_copy()?;
         let SecuredBytes::Copy(copy) = &secured.bytes else { panic!("{secured:?}") };
         let CutCopy::Staged(name) = &copy.place else { panic!("{copy:?}") };
         Ok(fs::read(self.0.path().join(name.to_string())).unwrap())

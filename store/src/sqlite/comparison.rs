@@ -56,11 +56,11 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
-    /// Begins to compare a database that has this stamp with the version `content`.
+    /// Begins to compare a database that has this stamp with the version `content`, which `replaces` another one.
     pub(super) fn new(
         (dir, database): (&Dir, &OpenDatabase),
         stamp: DatabaseStamp,
-        content: ContentId,
+        (content, replaces): (ContentId, Option<ContentId>),
     ) -> io::Result<Self> {
         let wal = database.side_file(dir, SideFile::Wal).map_err(|error| error.errno())?;
         let committed =
@@ -71,7 +71,7 @@ impl Comparison {
             committed: committed.unwrap_or_default(),
             compared_pages: 0,
             changed: Vec::new(),
-            hasher: Hasher::default(),
+            hasher: replaces.map_or_else(Hasher::default, Hasher::like),
             difference: None,
         })
     }

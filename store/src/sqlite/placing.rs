@@ -229,8 +229,10 @@ impl DatabasePlacer {
             return Err(DatabaseWait::Moment);
         }
         let known = self.comparison.take().filter(|it| it.is_about(&stamp, version.content));
-        let comparison =
-            known.map_or_else(|| Comparison::new((dir, database), stamp, version.content), Ok)?;
+        let comparison = known.map_or_else(
+            || Comparison::new((dir, database), stamp, (version.content, version.replaces)),
+            Ok,
+        )?;
         let difference = self.comparison.insert(comparison).step((dir, database), next)?;
         let difference = difference.ok_or(DatabaseWait::Moment)?;
         if version.replaces.is_some_and(|content| content != difference.former) {

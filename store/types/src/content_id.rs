@@ -1,4 +1,5 @@
-//! The identity of file content: the SHA-256 of the whole file, as `sha256sum` prints it.
+//! The identity of file content: the SHA-256 of the whole file, as `sha256sum` prints it, or for a version that
+//! has travelled as a patch the root of its [tree](crate::block_tree). So equal bytes can have two ids.
 
 use std::fmt;
 
@@ -9,7 +10,7 @@ use crate::hasher::Hasher;
 /// Content up to this many bytes travels inside the log entry.
 pub const INLINE_BYTES_MAX: u64 = 32 * 1024;
 
-/// SHA-256 of a whole file.
+/// SHA-256 of a whole file, unless it [is a tree](Self::is_tree).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ContentId(pub [u8; 32]);
 
@@ -18,6 +19,26 @@ impl ContentId {
     #[must_use]
     pub fn of(bytes: &[u8]) -> Self {
         let mut hasher = Hasher::default();
+        hasher.update(bytes);
+        hasher.finish()
+    }
+
+    /// Whether it is the root of a [tree](crate::block_tree).
+    #[must_use]
+    pub fn is_tree(self) -> bool {
+        self.0.ends_with(&crate::block_tree::TAG)
+    }
+
+    /// What `sha256sum` prints for the content, if this id tells.
+    #[must_use]
+    pub fn sha256(self) -> Option<String> {
+        (!self.is_tree()).then(|| self.to_string())
+    }
+
+    /// The id of these bytes that is of the same kind as this one.
+    #[must_use]
+    pub fn alike(self, bytes: &[u8]) -> Self {
+        let mut hasher = Hasher::like(self);
         hasher.update(bytes);
         hasher.finish()
     }

@@ -7,15 +7,22 @@ use std::fmt;
 
 use ring::digest::{Context, SHA256};
 
+use crate::block_tree::TreeHasher;
 use crate::content_id::ContentId;
 
-/// A SHA-256 that grows by pieces.
+/// The id of a content that grows by pieces. By default it is the SHA-256.
 #[derive(Clone)]
-pub struct Hasher(Context);
+pub struct Hasher(Kind);
+
+#[derive(Clone)]
+enum Kind {
+    Whole(Context),
+    Tree(TreeHasher),
+}
 
 impl Default for Hasher {
     fn default() -> Self {
-        Self(Context::new(&SHA256))
+        Self(Kind::Whole(Context::new(&SHA256)))
     }
 }
 
@@ -26,19 +33,41 @@ impl fmt::Debug for Hasher {
 }
 
 impl Hasher {
+    /// One whose result can be compared with this id.
+    #[must_use]
+    pub fn like(id: ContentId) -> Self {
+        if id.is_tree() { Self::tree() } else { Self::default() }
+    }
+
+    /// One that gives the root of a [tree](crate::block_tree).
+    #[must_use]
+    pub fn tree() -> Self {
+        Self(Kind::Tree(TreeHasher::default()))
+    }
+
+    /// Whether it does.
+    #[must_use]
+    pub fn is_tree(&self) -> bool {
+        matches!(self.0, Kind::Tree(_))
+    }
+
     /// Adds the next bytes.
     pub fn update(&mut self, bytes: &[u8]) {
-        self.0.update(bytes);
+        match &mut self.0 {
+            Kind::Whole(context) => context.update(bytes),
+            Kind::Tree(tree) => tree.update(bytes),
+        }
     }
 
     /// The id of all bytes added.
     #[must_use]
     pub fn finish(self) -> ContentId {
-        let mut id = [0; 32];
-        for (to, from) in id.iter_mut().zip(self.0.finish().as_ref()) {
-            *to = *from;
+        match self.0 {
+            Kind::Whole(context) => {
+                ContentId(context.finish().as_ref().first_chunk().copied().unwrap_or_default())
+            }
+            Kind::Tree(tree) => tree.finish(),
         }
-        ContentId(id)
     }
 }
 

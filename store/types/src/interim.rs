@@ -11,7 +11,7 @@ pub const PATCHED_BYTES_MIN: u64 = 256 * 1024;
 /// A version that is replaced sooner than this is brief.
 pub const BRIEF_MS: u64 = 60_000;
 /// Of a series of brief versions, the first one in each such period of the clock is kept.
-pub(crate) const PERIOD_MS: u64 = 600_000;
+pub const PERIOD_MS: u64 = 600_000;
 /// So are those at its beginning, up to so many bytes and versions. A person's saves rarely reach that.
 const FIRST_BYTES: u64 = 128 << 20;
 const FIRST_VERSIONS_MAX: usize = 32;

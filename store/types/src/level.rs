@@ -34,7 +34,7 @@ impl Level {
     pub const UNTRACK: Self = Self(9);
     /// The log has a record of each service.
     pub const SERVICES: Self = Self(10);
-    /// The rules have the key `defaults`, by which the services of 0.4.0 keep their behaviour.
+    /// The rules have the key `defaults`, by which older services keep their behaviour. A content can be named by its tree.
     pub const DEFAULTS: Self = Self(11);
 
     /// The level after this one.

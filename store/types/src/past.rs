@@ -24,6 +24,8 @@ use crate::time::Time;
 pub const CONTENT_PIECE_BYTES: usize = 256 * 1024;
 /// A clock that is at most so far behind the time of the last change is taken to show that time.
 const SKEW_MS: u64 = 5_000;
+/// The same for a cut, which can take long to reach a majority.
+const CUT_DELAY_MS: u64 = 3_600_000;
 
 /// A file, directory or symlink as the past remembers it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -193,6 +195,16 @@ impl PastExtent {
             self.newest_ms.max(wall_ms)
         } else {
             wall_ms
+        }
+    }
+
+    /// The same for a cut, whose pause may have been minutes before the changes that have overtaken it.
+    #[must_use]
+    pub fn time_of_cut(&self, paused_ms: u64) -> u64 {
+        if self.newest_ms.saturating_sub(paused_ms) <= CUT_DELAY_MS {
+            self.newest_ms.max(paused_ms)
+        } else {
+            paused_ms
         }
     }
 }
@@ -421,6 +433,9 @@ pub enum PastQuery {
     IsForgotten(ContentId),
     /// Lists the snapshots that have lost contents in that way.
     ForgottenInSnapshots,
+    /// A tree or changes, for a client that can do without the SHA-256 of a version that is named by its
+    /// [tree](crate::block_tree). To compute that, the host has to read the version.
+    WithTrees(Box<PastQuery>),
 }
 
 impl PastQuery {

@@ -102,6 +102,8 @@ pub enum ServiceDefaults {
     /// That of 0.4.0: no cuts, no time limit for the stop of a command, and only a warning for a missing standby in
     /// `sync --hooks`.
     Of040,
+    /// That of 0.5.0: large files travel whole, not as patches.
+    Of050,
 }
 
 /// The values of all keys for one path.
@@ -209,7 +211,9 @@ impl RuleKey {
                 .into(),
             Self::Writer => Vec::new(),
             Self::Defaults => {
-                [ServiceDefaults::Current, ServiceDefaults::Of040].map(Assignment::Defaults).into()
+                [ServiceDefaults::Current, ServiceDefaults::Of040, ServiceDefaults::Of050]
+                    .map(Assignment::Defaults)
+                    .into()
             }
         }
     }
@@ -286,6 +290,7 @@ impl Assignment {
             Self::Writer(writer) => &writer.node,
             Self::Defaults(ServiceDefaults::Current) => "current",
             Self::Defaults(ServiceDefaults::Of040) => "0.4",
+            Self::Defaults(ServiceDefaults::Of050) => "0.5",
         }
     }
 }
@@ -477,6 +482,13 @@ impl RuleSet {
     #[must_use]
     pub fn has_former_defaults(&self, directory: &RelPath) -> bool {
         self.policy(directory.as_bytes(), true).defaults == ServiceDefaults::Of040
+    }
+
+    /// Whether the cuts of the service in this directory may have patches.
+    #[must_use]
+    pub fn has_patches(&self, directory: &RelPath, level: crate::level::Level) -> bool {
+        level >= crate::level::Level::DEFAULTS
+            && self.policy(directory.as_bytes(), true).defaults == ServiceDefaults::Current
     }
 
     fn remove(&mut self, pattern: &Pattern, keys: &[RuleKey]) {

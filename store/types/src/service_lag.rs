@@ -11,6 +11,8 @@ use crate::why::cut_to;
 
 /// A lag from this length on is a problem.
 pub const LONG_LAG_MS: u64 = 60_000;
+/// The same for a writer with patches. It is the loss that the manual promises.
+pub const PROMISED_LAG_MS: u64 = 15_000;
 /// The report of a node counts for so long. On a full link, its answers come late.
 pub const REPORT_VALID_MS: u64 = 30_000;
 /// The most open files that are named for one service.

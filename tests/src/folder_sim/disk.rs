@@ -6,12 +6,48 @@ use std::collections::BTreeMap;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::folder::Kind;
 use pickbox_store::folder::simulated::FileSystem;
+use pickbox_store::hasher::Hasher;
 use pickbox_store::record::Body;
 
 use crate::attributes::in_words;
 
 thread_local! {
     static HASHES: RefCell<BTreeMap<Vec<u8>, ContentId>> = const { RefCell::new(BTreeMap::new()) };
+    /// The SHA-256 for the tree of each large content that a judge has seen on a disk.
+    static TREES: RefCell<BTreeMap<ContentId, ContentId>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// No smaller file is patched on a simulated disk.
+const PATCHED_BYTES_MIN: usize = 64 * 1024;
+
+/// Forgets the contents of earlier seeds.
+pub(super) fn forget_hashes() {
+    HASHES.take();
+    TREES.take();
+}
+
+/// The id by which judges know a content: its SHA-256. The tree of bytes that no disk has had stays as it is, and so equals
+/// nothing.
+pub(super) fn plain(content: ContentId) -> ContentId {
+    TREES.with_borrow(|trees| trees.get(&content).copied()).unwrap_or(content)
+}
+
+/// The same for a body.
+pub(super) fn plain_body(body: &Body) -> Body {
+    match *body {
+        Body::File { size, content } => Body::File { size, content: plain(content) },
+        _ => body.clone(),
+    }
+}
+
+fn hash_anew(bytes: &[u8]) -> ContentId {
+    let content = ContentId::of(bytes);
+    if bytes.len() >= PATCHED_BYTES_MIN {
+        let mut tree = Hasher::tree();
+        tree.update(bytes);
+        TREES.with_borrow_mut(|trees| trees.insert(tree.finish(), content));
+    }
+    content
 }
 
 /// The hash of some bytes. Each judgement reads whole disks, so hashes are remembered.
@@ -22,7 +58,7 @@ pub(super) fn hash(bytes: &[u8]) -> ContentId {
             known.clear();
         }
         let found = known.get(bytes).copied();
-        found.unwrap_or_else(|| *known.entry(bytes.to_vec()).or_insert(ContentId::of(bytes)))
+        found.unwrap_or_else(|| *known.entry(bytes.to_vec()).or_insert(hash_anew(bytes)))
     })
 }
 

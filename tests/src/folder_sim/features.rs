@@ -67,6 +67,10 @@ pub(super) enum Feature {
     Cuts,
     /// It has an address and a check, and falls ill.
     Care,
+    /// The supervisors declare that nothing reads the directory on a standby.
+    NoReaders,
+    /// The service has an SQLite database and an ignored file.
+    Database,
     /// Runners report hooks, and the admin removes them.
     Hooks,
     /// A host is cut off or down for minutes, and its users go on.
@@ -136,6 +140,10 @@ const SERVICES: u64 = 100;
 const SERVICES_BEFORE_RECORDS: u64 = 400;
 /// Of a thousand services, so many have cuts.
 const CUTS: u64 = 650;
+/// Of a thousand seeds with cuts, so many have standbys that are patched in place.
+const NO_READERS: u64 = 700;
+/// And so many a database.
+const DATABASE: u64 = 500;
 /// And so many an address and a check, if the level has them.
 const CARE: u64 = 600;
 
@@ -179,6 +187,12 @@ impl Features {
             }
             if random.per_mille(CARE) && level >= Level::DEFAULTS {
                 self.0.insert(Feature::Care);
+            }
+            if self.has(Feature::Cuts) && level >= Level::DEFAULTS && random.per_mille(NO_READERS) {
+                self.0.insert(Feature::NoReaders);
+            }
+            if self.has(Feature::Cuts) && level >= Level::DEFAULTS && random.per_mille(DATABASE) {
+                self.0.insert(Feature::Database);
             }
         }
     }

@@ -1,5 +1,6 @@
 //! One node: its disk, its daemon, its users.
 
+pub(super) mod patches;
 mod spares;
 mod worker;
 
@@ -240,8 +241,10 @@ impl Host {
     fn verify_staged(&self) {
         for name in self.fs.names("state/staging").unwrap_or_default() {
             let path = format!("state/staging/{name}");
-            let Some(content) = name.strip_prefix("c.") else { continue };
-            if let Ok(found) = self.fs.read(&path).map(|bytes| ContentId::of(&bytes).to_string())
+            let Some(content) = name.strip_prefix("c.").and_then(ContentId::parse_hex) else {
+                continue;
+            };
+            if let Ok(found) = self.fs.read(&path).map(|bytes| content.alike(&bytes))
                 && found != content
             {
                 // A user of this volume may have been faster.

@@ -84,6 +84,7 @@ impl World {
         let (mut found, mut shown) = (Vec::new(), Vec::new());
         for host in &self.hosts {
             contents(&host.fs, "", &mut found);
+            found.extend(host.patched_contents());
             contents(&host.fs, "folder", &mut shown);
             contents(&host.fs, SET_ASIDE, &mut shown);
         }

@@ -170,6 +170,9 @@ impl World {
     }
 
     fn offer(&mut self, at: usize) -> Result<bool, String> {
+        if let Some(did) = self.offer_patch(at)? {
+            return Ok(did);
+        }
         let Some(bytes) = self.hosts[at].offer(self.now_us)? else { return Ok(false) };
         let content = ContentId::of(&bytes);
         self.offered.insert(content);
@@ -178,11 +181,21 @@ impl World {
     }
 
     fn fetch(&mut self, at: usize) -> Result<bool, String> {
-        let bytes_of = |content| self.held.get(&content).cloned().or_else(|| self.find(content));
-        let Some(bytes) = self.hosts[at].wants().into_iter().find_map(bytes_of) else {
+        if self.fetch_patched(at)? {
+            return Ok(true);
+        }
+        let with_bytes = |content: ContentId| {
+            let bytes = if content.is_tree() {
+                self.find_unpatched(content)
+            } else {
+                self.held.get(&content).cloned().or_else(|| self.find(content))
+            };
+            Some((content, bytes?))
+        };
+        let Some((content, bytes)) = self.hosts[at].wants().into_iter().find_map(with_bytes) else {
             return Ok(false);
         };
-        self.hosts[at].fetched(self.now_us, &bytes)?;
+        self.hosts[at].fetched(self.now_us, content, &bytes)?;
         Ok(true)
     }
 }

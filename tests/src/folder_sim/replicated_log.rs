@@ -16,6 +16,7 @@ use pickbox_store::op::{Change, Incoming, Op};
 use pickbox_store::record::{Body, FileId, Record};
 use pickbox_store::writers::{Fence, Fences};
 
+use super::disk::{plain, plain_body};
 use super::judge::is_within;
 
 /// A tree by its paths from the top of the folder.
@@ -46,9 +47,9 @@ pub(super) fn index_at(length: usize) -> LogIndex {
     LogIndex::new(u64::try_from(length).unwrap_or(u64::MAX))
 }
 
-/// The content of a regular file.
+/// The content of a regular file, by its SHA-256.
 pub(super) fn content_of(body: &Body) -> Option<ContentId> {
-    if let Body::File { content, .. } = body { Some(*content) } else { None }
+    if let Body::File { content, .. } = body { Some(plain(*content)) } else { None }
 }
 
 /// The change that an entry has.
@@ -217,5 +218,5 @@ fn tree_of(records: &BTreeMap<FileId, Record>) -> Tree {
         names.reverse();
         names.join("/")
     };
-    records.iter().map(|(id, record)| (path_of(*id), (*id, record.body.clone()))).collect()
+    records.iter().map(|(id, record)| (path_of(*id), (*id, plain_body(&record.body)))).collect()
 }

@@ -15,7 +15,7 @@ use pickbox_store::record::Body;
 use pickbox_store::rules::{Assignment, RuleChange, RuleKey, Unignoring};
 use pickbox_store::scrub::ScrubKind;
 
-use super::disk::{bodies, hash, tree};
+use super::disk::{bodies, hash, plain, tree};
 use super::features::Feature;
 use super::host::Host;
 use super::ignore_excuses::RELEASED;
@@ -440,10 +440,16 @@ impl World {
     /// No history has other bytes under the name of a content.
     fn check_histories(&self) -> Result<(), String> {
         for host in &self.hosts {
+            host.check_patches()?;
             for (path, body) in bodies(&host.fs, "state/history") {
                 if let Some(content) = content_of(&body)
                     && !path.starts_with("packs/")
-                    && !path.ends_with(&content.to_string())
+                    && !path.starts_with("patches/")
+                    && path
+                        .get(path.len().saturating_sub(64)..)
+                        .and_then(ContentId::parse_hex)
+                        .map(plain)
+                        != Some(content)
                 {
                     return Err(format!("the history of host {} has {body:?} at {path}", host.at));
                 }

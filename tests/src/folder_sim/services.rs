@@ -67,7 +67,12 @@ impl World {
         }
         self.end_former_defaults()?;
         self.settle(1)?;
+        if self.features.has(Feature::Database) {
+            cuts::database::install(&self.hosts[0].fs).map_err(|errno| errno.to_string())?;
+            self.settle(1)?;
+        }
         let mut site = Site::new(self);
+        site.cuts.iter().for_each(|judge| judge.note_disk(site.world, 0));
         site.begin_without_cuts()?;
         site.recover()?;
         for _ in 0..EPISODES {
@@ -85,6 +90,9 @@ impl World {
         // The locks that could not be released expire.
         self.settle(1)?;
         self.pass(100_000_000);
+        for host in &self.hosts {
+            cuts::database::tidy(&host.fs).map_err(|errno| errno.to_string())?;
+        }
         self.come_to_rest()?;
         self.check_service_records()?;
         self.check_rest()

@@ -47,6 +47,7 @@ pub fn kinds() -> impl Iterator<Item = &'static str> {
         losses::KINDS,
         trials::KINDS,
         super::spares::KINDS,
+        super::host::patches::KINDS,
         super::admin::JOB_KINDS,
         super::admin::MIRROR_KINDS,
     ];

@@ -71,6 +71,7 @@ fn in_panic(panic: &(dyn Any + Send)) -> String {
 impl World {
     pub(super) fn live(options: Options) -> Result<Report, Failure> {
         said::listen();
+        super::disk::forget_hashes();
         let failure = |reason, story| Failure { seed: options.seed, reason, story };
         let mut world = Self::new(options.seed).map_err(|reason| failure(reason, Vec::new()))?;
         let lived = catch_unwind(AssertUnwindSafe(|| world.run(options.steps)));

@@ -42,7 +42,7 @@ pub(super) fn take(bytes: &[u8]) {
         let Ok((message, payload)) = decode(&frame) else { continue };
         let payload_bytes = check(&message, payload);
         let from = NodeId::new(2 + u64::from(number % 2 == 1));
-        let transit = Transit { wire_bytes, held };
+        let transit = Transit { wire_bytes, held, ..Transit::default() };
         let actions = step(&mut machine, Input::Message { from, message, payload_bytes, transit });
         judge(&actions, payload.len());
         if ticks >> (number % 8) & 1 == 1 {

@@ -18,6 +18,7 @@ mod mirror;
 mod operation;
 mod pack;
 mod page;
+mod patch;
 mod path;
 mod question;
 mod sqlite;
@@ -43,7 +44,7 @@ pub struct Target {
 }
 
 /// All of them.
-pub const TARGETS: [Target; 19] = [
+pub const TARGETS: [Target; 20] = [
     Target { name: "admin", run: admin::lines, examples: admin::examples },
     Target { name: "config", run: config::take, examples: config::examples },
     Target { name: "content", run: content::take, examples: content::examples },
@@ -59,6 +60,7 @@ pub const TARGETS: [Target; 19] = [
     Target { name: "operation", run: operation::apply, examples: operation::examples },
     Target { name: "pack", run: pack::read, examples: pack::examples },
     Target { name: "page", run: page::import, examples: page::examples },
+    Target { name: "patch", run: patch::read, examples: patch::examples },
     Target { name: "path", run: path::take, examples: path::examples },
     Target { name: "question", run: question::take, examples: question::examples },
     Target { name: "sqlite", run: sqlite::take, examples: sqlite::examples },

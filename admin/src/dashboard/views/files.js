@@ -43,7 +43,7 @@ async function loadPage({ path, name }, index, after) {
   const [opened, entries] = [location.hash, /** @type {TreePage['entries']} */ ([])];
   do {
     /** @type {TreePage} */
-    const page = await (name ? get('search', { path, index, name, after }) : query(`TREE ${word(path)} ${index} entries`, after && `after ${word(after)}`));
+    const page = await (name ? get('search', { path, index, name, after }) : query(`TREE ${word(path)} ${index} entries`, after && `after ${word(after)}`, 'trees'));
     entries.push(...page.entries);
     after = pathText(page.next ?? '');
   } while (after && entries.length < (name ? MATCHES_ENOUGH : 1) && location.hash === opened);

@@ -67,6 +67,7 @@ pub struct Opened {
 pub struct Client {
     targets: Vec<Target>,
     wire: Option<Wire>,
+    takes_trees: bool,
     /// How long to retry.
     pub patience: Duration,
 }
@@ -75,7 +76,7 @@ impl Client {
     /// A client of the first of these nodes that answers. It does not connect yet.
     #[must_use]
     pub fn new(targets: Vec<Target>) -> Self {
-        Self { targets, wire: None, patience: PATIENCE }
+        Self { targets, wire: None, takes_trees: false, patience: PATIENCE }
     }
 
     /// Connects to the first node now, without a retry: for callers that only want to know whether it is there.

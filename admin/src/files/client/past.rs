@@ -116,7 +116,26 @@ impl NoPast {
 const PIECE_TRIES: usize = 40;
 
 impl Client {
+    /// From now on, the contents in trees and changes need not be SHA-256: see [`ContentId::is_tree`]. That saves the host
+    /// from reading the large files of services.
+    #[must_use]
+    pub fn taking_trees(self) -> Self {
+        Self { takes_trees: true, ..self }
+    }
+
     fn ask_past(&mut self, query: PastQuery, freshness: Freshness) -> Result<String, FileError> {
+        let has_contents = matches!(
+            query,
+            PastQuery::Tree(_) | PastQuery::Changes(_) | PastQuery::NotedChanges(..)
+        );
+        if self.takes_trees && has_contents {
+            let query = PastQuery::WithTrees(Box::new(query.clone()));
+            match self.ask(&FileCommand::Past { query, freshness }, &[]) {
+                // Mirrors and daemons before 0.6.0 have no trees. Any other mistake is refused again below.
+                Err(error) if error.has(Code::BadRequest) => self.takes_trees = false,
+                answer => return answer,
+            }
+        }
         match self.ask(&FileCommand::Past { query, freshness }, &[]) {
             // After `LOCAL`, a node calls a request that it does not know malformed.
             Err(error) if error.has(Code::BadRequest) && freshness == Freshness::Local => {
@@ -228,7 +247,7 @@ impl Client {
         content: ContentId,
         out: &mut dyn Write,
     ) -> Result<(), FileError> {
-        let (mut offset, mut hasher) = (0_u64, Hasher::default());
+        let (mut offset, mut hasher) = (0_u64, Hasher::like(content));
         while offset < size {
             let answer = self.ask_for_piece(&PastQuery::Content { content, size, offset })?;
             let data = self.bytes_after(&answer, CONTENT_PIECE_BYTES)?;

@@ -47,6 +47,9 @@ pub struct StateReport {
     kind: String,
     size: Option<u64>,
     sha256: Option<String>,
+    /// In the place of `sha256`, for a version that is named by its tree.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tree: Option<String>,
     target: Option<String>,
     mode: String,
     mtime: Option<i64>,
@@ -105,8 +108,8 @@ impl From<FileData> for StateReport {
         let has_time = body != Body::Directory || attributes.mtime != Time::default();
         let AttributesReport { mode, mtime, mtime_ns, owner, xattrs } = attributes.into();
         let kind = body.kind().to_owned();
-        let (size, sha256, target) = match body {
-            Body::File { size, content } => (Some(size), Some(content.to_string()), None),
+        let (size, content, target) = match body {
+            Body::File { size, content } => (Some(size), Some(content), None),
             Body::Directory => (None, None, None),
             Body::Symlink { target } => (None, None, Some(path_text::bytes_to_json(&target))),
         };
@@ -116,7 +119,8 @@ impl From<FileData> for StateReport {
             version: 0,
             kind,
             size,
-            sha256,
+            sha256: content.and_then(ContentId::sha256),
+            tree: content.filter(|it| it.is_tree()).map(|it| it.to_string()),
             target,
             mode,
             mtime: mtime.filter(|_| has_time),
@@ -143,9 +147,10 @@ impl From<PastEntry> for StateReport {
 impl StateReport {
     /// The kind, content and attributes; `None` if a field is invalid.
     pub(in crate::files) fn data(self) -> Option<FileData> {
-        let Self { kind, size, sha256, target, mode, mtime, mtime_ns, owner, xattrs, .. } = self;
+        let Self { kind, size, sha256, tree, target, mode, mtime, mtime_ns, owner, xattrs, .. } =
+            self;
         let body = match kind.as_str() {
-            "file" => Body::File { size: size?, content: ContentId::parse_hex(&sha256?)? },
+            "file" => Body::File { size: size?, content: ContentId::parse_hex(&sha256.or(tree)?)? },
             "directory" => Body::Directory,
             "symlink" => Body::Symlink { target: path_text::bytes_from_json(&target?).ok()? },
             _ => return None,

@@ -51,33 +51,40 @@ fn parse_moment(mut words: Words) -> Result<PastQuery, Refusal> {
 }
 
 fn parse_tree(mut words: Words) -> Result<PastQuery, Refusal> {
-    const USAGE: &str =
-        "usage: TREE path INDEX self|entries|all [after PATH]; use . for the top of the folder";
+    const USAGE: &str = "usage: TREE path INDEX self|entries|all [after PATH] [trees]; use . for the top of the folder";
     let (path, index) = (words.place()?, words.index("index")?);
     let depth = words.keyword().unwrap_or_default();
     let (depth, _) =
         DEPTHS.into_iter().find(|(_, word)| word.as_bytes() == depth).ok_or_else(|| bad(USAGE))?;
-    let after = match words.keyword().as_deref() {
-        None => None,
-        Some(b"after") => Some(words.path()?),
-        Some(_) => return Err(bad(USAGE)),
-    };
+    let (mut after, mut takes_trees) = (None, false);
+    while let Some(word) = words.keyword() {
+        match word.as_slice() {
+            b"after" if after.is_none() => after = Some(words.path()?),
+            b"trees" => takes_trees = true,
+            _ => return Err(bad(USAGE)),
+        }
+    }
     if after.as_ref().is_some_and(|after| !after.is_within(&path)) {
         return Err(bad("after: expected the \"next\" field of the previous page"));
     }
-    words.end(USAGE).map(|()| PastQuery::Tree(TreeQuery { path, index, depth, after }))
+    Ok(with_trees(PastQuery::Tree(TreeQuery { path, index, depth, after }), takes_trees))
+}
+
+fn with_trees(query: PastQuery, takes_trees: bool) -> PastQuery {
+    if takes_trees { PastQuery::WithTrees(Box::new(query)) } else { query }
 }
 
 fn parse_changes(mut words: Words) -> Result<PastQuery, Refusal> {
     const USAGE: &str = "usage: CHANGES path [node NAME] [since INDEX] [until INDEX] [newest-first] \
-                         [after KEY] [notes|times|jobs]; use . for the top of the folder";
+                         [after KEY] [notes|times|jobs] [trees]; use . for the top of the folder";
     let mut query = ChangeQuery { path: words.place()?, ..ChangeQuery::default() };
-    let mut scope = None;
+    let (mut scope, mut takes_trees) = (None, false);
     while let Some(word) = words.keyword() {
         match word.as_slice() {
             b"node" => query.node = Some(text(&mut words, USAGE)?),
             b"since" => query.since = Some(words.index("since")?),
             b"until" => query.until = Some(words.index("until")?),
+            b"trees" => takes_trees = true,
             b"newest-first" => query.order = ChangeOrder::NewestFirst,
             b"after" => {
                 query.after = Some(parse_key(&text(&mut words, USAGE)?).ok_or_else(|| bad(USAGE))?);
@@ -88,10 +95,11 @@ fn parse_changes(mut words: Words) -> Result<PastQuery, Refusal> {
             }
         }
     }
-    Ok(match scope {
+    let query = match scope {
         Some(scope) => PastQuery::NotedChanges(query, scope),
         None => PastQuery::Changes(query),
-    })
+    };
+    Ok(with_trees(query, takes_trees))
 }
 
 fn parse_content(mut words: Words) -> Result<PastQuery, Refusal> {
@@ -143,6 +151,7 @@ fn parse_snapshot(mut words: Words) -> Result<PastQuery, Refusal> {
 /// The first word of a request.
 pub(in crate::files) fn word(query: &PastQuery) -> &'static str {
     match query {
+        PastQuery::WithTrees(query) => word(query),
         PastQuery::Moment(_) => "MOMENT",
         PastQuery::Tree(_) => "TREE",
         PastQuery::Changes(_) | PastQuery::NotedChanges(..) => "CHANGES",
@@ -156,6 +165,7 @@ pub(in crate::files) fn word(query: &PastQuery) -> &'static str {
 /// Writes what follows the first word.
 pub(in crate::files) fn arguments(query: &PastQuery, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     match query {
+        PastQuery::WithTrees(query) => arguments(query, f).and_then(|()| f.write_str(" trees")),
         PastQuery::Moment(At::Now) => Ok(()),
         PastQuery::Moment(At::Index(index)) => write!(f, " index {index}"),
         PastQuery::Moment(At::Time(wall_ms)) => write!(f, " time {wall_ms}"),
@@ -229,6 +239,8 @@ mod tests {
             "MOMENT time 1700000000000",
             "MOMENT snapshot before-upgrade",
             "TREE . 7 all",
+            "TREE . 7 all after b trees",
+            "CHANGES . notes trees",
             r"TREE a\x20b 7 entries after a\x20b/c",
             r"CHANGES a node web\x202 since 1 until 9 newest-first after 5.2",
             "CHANGES . since 1 times",

@@ -3,8 +3,8 @@
 //! | request | answer |
 //! |---|---|
 //! | `MOMENT [index N\|time MS\|snapshot NAME]` | the index of a moment |
-//! | `TREE path N self\|entries\|all [after PATH]` | a page of the tree at index N |
-//! | `CHANGES path [node NAME] [since N] [until N] [newest-first] [after KEY] [notes\|times\|jobs]` | a page of changes |
+//! | `TREE path N self\|entries\|all [after PATH] [trees]` | a page of the tree at index N |
+//! | `CHANGES path [node NAME] [since N] [until N] [newest-first] [after KEY] [notes\|times\|jobs] [trees]` | a page of changes |
 //! | `CONTENT sha256 size offset` | `OK n`, a newline and n bytes |
 //! | `CONTENT sha256 forgotten` | `true` or `false` |
 //! | `SNAPSHOT FORGOTTEN` | the snapshots that have lost contents |

@@ -17,6 +17,7 @@ use std::io::{self, ErrorKind, Read, Write};
 
 use crossbeam_channel::Sender;
 use pickbox_admin::mirror::{ClusterOwners, FeedRefusal, FeedRequest, Hello, Response, frame};
+use pickbox_store::checksums::Checksums;
 use pickbox_store::engine::ports;
 use pickbox_store::mirrors::MirrorReport;
 use pickbox_store::name::RelPath;
@@ -25,7 +26,7 @@ pub(crate) use self::border::Guest;
 use self::journal::Journal;
 use self::reading::FeedReader;
 use self::session::FeedSession;
-use self::source::{FeedSource, Pulse, Question, ask};
+use self::source::{EngineSource, FeedSource, Pulse, Question, ask};
 
 /// What the connections of all mirrors share.
 #[derive(Debug)]
@@ -39,7 +40,8 @@ pub(crate) struct Feed {
 impl Feed {
     /// A feed from this engine. It asks nothing until a mirror does.
     pub(crate) fn new(engine: Sender<ports::Request>, owners: ClusterOwners) -> Self {
-        Self { owners, ..Self::from_source(Box::new(engine)) }
+        let source = EngineSource(engine.clone(), Checksums::new(engine));
+        Self { owners, ..Self::from_source(Box::new(source)) }
     }
 
     fn from_source(source: Box<dyn FeedSource>) -> Self {

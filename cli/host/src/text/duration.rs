@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use jiff::{Span, SpanRelativeTo};
+use jiff::{SignedDuration, Span, SpanRelativeTo};
 
 /// Parses a duration. A number without a unit is seconds, and a day has 24 hours.
 ///
@@ -25,6 +25,12 @@ pub fn parse(text: &str) -> Result<Duration, String> {
 /// As [`parse`].
 pub fn seconds(text: &str) -> Result<u64, String> {
     parse(text).map(|it| it.as_secs().saturating_add(u64::from(it.subsec_nanos() > 0)))
+}
+
+/// A duration in whole seconds, as [`parse`] reads it: `1h 2m 3s`.
+#[must_use]
+pub fn text(duration: Duration) -> String {
+    format!("{:#}", SignedDuration::from_secs(duration.as_secs().try_into().unwrap_or(i64::MAX)))
 }
 
 /// Parses a duration that has units and no sign.

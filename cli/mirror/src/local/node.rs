@@ -119,6 +119,10 @@ fn read(
         FileQuery::Past(PastQuery::Moment(At::Index(index))) if index <= at => {
             FileAnswer::Past(PastAnswer::Moment(moment(index)))
         }
+        // A mirror has no trees, so a client that offers to take them asks again without.
+        FileQuery::Past(PastQuery::WithTrees(_)) => {
+            return Err(Refusal::new(Code::BadRequest, "a mirror has no trees"));
+        }
         FileQuery::Past(PastQuery::Tree(query)) => {
             FileAnswer::Past(PastAnswer::Tree(tree.page_at(&query, now).ok_or_else(moved_on)?))
         }

@@ -69,6 +69,6 @@ fn copy(node: &mut NodeClient, size: u64, content: ContentId) -> Option<File> {
     let name = Name::made(format!("pickbox-export.{:x}", RandomState::new().hash_one(size)));
     let file = temporary.root().create_new(&name).ok()?;
     temporary.root().unlink(&name).ok()?;
-    node.client.content(size, content, &mut GrowingFile::after(&file, 0).ok()?).ok()?;
+    node.client.content(size, content, &mut GrowingFile::after(&file, 0, content).ok()?).ok()?;
     file.resize(size).ok().map(|()| file)
 }

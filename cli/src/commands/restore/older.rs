@@ -121,6 +121,8 @@ fn tasks_of(
 /// The node knows the version by its path and index. The data only describe it.
 fn task(is_there: bool, path: RelPath, line: &VersionReport) -> Task {
     let content = line.sha256.as_deref().and_then(ContentId::parse_hex);
+    // A patched version has no SHA-256 in the list.
+    let content = content.or_else(|| line.size.map(|_| ContentId::of(&[])));
     let body = match line.size.zip(content) {
         _ if selection::is_directory(line) => Body::Directory,
         Some((size, content)) => Body::File { size, content },

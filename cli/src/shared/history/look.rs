@@ -13,6 +13,7 @@ use pickbox_host::exit::CliError;
 use pickbox_raft::terminal::escaped;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::files::{Entry, Index};
+use pickbox_store::hasher::Hasher;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{Depth, PastEntry};
 use pickbox_store::record::Body;
@@ -177,9 +178,12 @@ impl PastFile {
         told: &mut dyn FnMut(u64, u64),
     ) -> Result<Opened, FileError> {
         let Self { index, version, size, content, .. } = *self;
-        let mut counted = CountedWriter { out, bytes: 0, told: &mut |bytes| told(bytes, size) };
+        let hasher = content.is_tree().then(Hasher::default);
+        let mut counted =
+            CountedWriter { out, bytes: 0, told: &mut |bytes| told(bytes, size), hasher };
         node.client.content(size, content, &mut counted)?;
-        Ok(Opened { handle: 0, size, version, index, sha256: Some(content) })
+        let sha256 = Some(counted.hasher.map_or(content, Hasher::finish));
+        Ok(Opened { handle: 0, size, version, index, sha256 })
     }
 }
 
@@ -188,12 +192,15 @@ struct CountedWriter<'a> {
     out: &'a mut dyn Write,
     bytes: u64,
     told: &'a mut dyn FnMut(u64),
+    /// If the id of the content is not its SHA-256.
+    hasher: Option<Hasher>,
 }
 
 impl Write for CountedWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         let count = self.out.write(bytes)?;
         self.bytes += u64::try_from(count).unwrap_or(0);
+        self.hasher.iter_mut().for_each(|it| it.update(bytes.get(..count).unwrap_or_default()));
         (self.told)(self.bytes);
         Ok(count)
     }

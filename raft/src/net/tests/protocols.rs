@@ -253,7 +253,7 @@ fn a_greeting_of_another_protocol_or_with_garbage_is_refused() {
     let me = identity(2, nodes[1].address.parse().unwrap());
     let hello = |protocol| Hello::of(&me, node(1), Purpose::Consensus, protocol);
     let (old, new) = (hello(Protocol::V3), hello(Protocol::NEWEST));
-    assert_eq!(refusal(at, THIS, &old), HandshakeRefusal::Version { ours: 5 });
+    assert_eq!(refusal(at, THIS, &old), HandshakeRefusal::Version { ours: 6 });
     assert_eq!(refusal(at, FIRST, &(&new, "0.1.0")), HandshakeRefusal::Version { ours: 3 });
 
     assert_eq!(refusal(at, THIS, &new), HandshakeRefusal::Malformed, "no version");

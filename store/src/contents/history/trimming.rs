@@ -10,6 +10,7 @@ use crate::folder::FolderError;
 use crate::history_rows::HistoryKey;
 use crate::index::{Claims, IndexError, Reader};
 use crate::kept_cuts::{CutContents, contents_to_keep, room_for_cuts};
+use crate::patches::Need;
 use crate::record::FileId;
 use crate::thinning::{self, Directories, Lineage, OldVersion};
 use crate::time::Time;
@@ -77,9 +78,38 @@ impl HistoryStore {
         self.usage().limit = limit;
         // The objects are trimmed even if the packs cannot be, as on a full disk.
         let recycled = self.shrink_packs(index, limit.packed_bytes);
-        let evicted = self.thin(index, (limit.versions, limit.ceiling), young)?;
+        let patched = self.thin_patches(index, limit.versions)?;
+        let limits = (limit.versions.minus(patched), limit.ceiling.minus(patched));
+        let evicted = self.thin(index, limits, young)?;
         reviewed?;
         recycled.map(|()| evicted)
+    }
+
+    /// Removes the patched versions that are not needed, or exceed half of the `share`. Returns what the old ones take.
+    fn thin_patches(&self, index: &Reader, share: HistorySize) -> Result<HistorySize, IndexError> {
+        if self.patches.versions().is_empty() || !self.usage().is_caught_up {
+            return Ok(HistorySize::default());
+        }
+        let (claims, mut of_cuts) = (self.claims(index)?, BTreeSet::new());
+        claims.each_of_cuts(|claim| {
+            of_cuts.insert(claim.content);
+            Ok(())
+        })?;
+        let need_of = |version| {
+            Ok::<_, IndexError>(
+                if claims.is_current_in_service(version)? || claims.is_pinned(version)? {
+                    Need::Required
+                } else if of_cuts.contains(&version) {
+                    Need::Cut
+                } else {
+                    Need::None
+                },
+            )
+        };
+        let room = HistorySize { objects: share.objects / 2, bytes: share.bytes / 2 };
+        let patched = self.patches.thin(room, need_of)?;
+        self.usage().patched = patched;
+        Ok(patched)
     }
 
     /// Removes unpinned objects until no more than `limit` is left of them.

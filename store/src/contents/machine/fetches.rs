@@ -216,6 +216,10 @@ impl Machine {
     }
 
     fn start_fetch(&mut self, content: ContentId, size: u64) {
+        if content.is_tree() {
+            // It may wait for the fetch of a patch, which needs a slot too.
+            self.fetches.large.remove(content);
+        }
         if self.is_pulled_by_offer(content) {
             self.set_state(content, FetchState::FromOffer);
         } else {
@@ -227,6 +231,17 @@ impl Machine {
     fn set_state(&mut self, content: ContentId, state: FetchState) {
         if let Some(fetch) = self.fetches.wanted.get_mut(&content) {
             fetch.state = state;
+        }
+    }
+
+    /// How the engine wants a content that is being looked for on this node.
+    pub(crate) fn local_form(&self, content: ContentId) -> Option<FetchForm> {
+        match self.fetches.wanted.get(&content)? {
+            Fetch { state: FetchState::Local, requester: Requester::Engine(form), .. } => {
+                Some(*form)
+            }
+            Fetch { state: FetchState::Local, .. } => Some(FetchForm::Staged),
+            _ => None,
         }
     }
 
@@ -343,7 +358,7 @@ impl Machine {
         self.start_queued_fetches();
     }
 
-    /// The engine has the bytes.
+    /// The engine has the bytes, or the patches.
     pub(super) fn passed(&mut self, content: ContentId) {
         self.fetches.wanted.remove(&content);
     }

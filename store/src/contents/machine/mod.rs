@@ -11,6 +11,7 @@ mod meter;
 mod offer;
 mod offers;
 mod parked;
+mod patches;
 mod ports;
 mod progress;
 mod pull;
@@ -171,6 +172,7 @@ impl Machine {
             ContentCommand::Scrub(_)
             | ContentCommand::DropRemnants
             | ContentCommand::WithoutReaders(_)
+            | ContentCommand::PatchHint(..)
             | ContentCommand::Check(_)
             | ContentCommand::VerifyAfterOutage(_)
             | ContentCommand::VerifyCopies(_)
@@ -215,6 +217,8 @@ impl Machine {
             Message::Load(wait_us) => {
                 self.peer(from).processor_wait = Duration::from_micros(wait_us.into());
             }
+            // The worker handles these itself.
+            Message::Patch { .. } | Message::GetPatch { .. } | Message::PatchIs { .. } => {}
             Message::Bad(content) => self.act(Action::Verify(content)),
         }
     }
@@ -231,6 +235,7 @@ impl Machine {
             Done::OfferHashed { ticket, content, stat } => self.hashed(ticket, content, stat),
             Done::LiveSynced(ticket) => self.live_synced(ticket),
             Done::Stored { pull, content, size } => self.stored(pull, content, size),
+            Done::Arrived(pull) => self.arrived(pull),
             Done::Passed(content) => self.passed(content),
             Done::PullFailed { pull, reason } => self.pull_failed(pull, reason),
             Done::Searched { pull, found, missing } => self.searched(pull, found, missing),

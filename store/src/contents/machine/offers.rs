@@ -13,8 +13,8 @@ use super::{Action, Machine, PullFailure, PullKey, UNSENT_ENDS_MAX};
 use crate::content_id::ContentId;
 use crate::contents::message::{Message, OfferId, OfferRefusal, Source};
 use crate::contents::{
-    AdvancingOffers, ContentEvent, OFFERS_ACTIVE_MAX, OfferRequest, OfferedFile, Quorum, Ticket,
-    TransferProgress, TransferSubject,
+    AdvancingOffers, ContentEvent, OFFERS_ACTIVE_MAX, OfferRequest, OfferedFile, Quorum, Reading,
+    Ticket, TransferProgress, TransferSubject,
 };
 use crate::folder::Stat;
 use crate::transfers::Direction;
@@ -98,6 +98,10 @@ impl Machine {
     pub(super) fn opened(&mut self, ticket: Ticket, size: u64) {
         let Some(offer) = self.offers.active.get_mut(&ticket) else { return };
         offer.size = Some(size);
+        if let Reading::Patch(_) = offer.request.reading {
+            // The writer has stored the version before it offers the patch.
+            offer.own = OwnCopy::Synced;
+        }
         let peers: Vec<NodeId> = offer.peers.keys().copied().collect();
         for peer in peers {
             self.send_offer(ticket, peer);
@@ -116,9 +120,13 @@ impl Machine {
         offer.peers.insert(peer, PeerCopy::Nothing);
         let content = offer.hashed.map(|(content, _)| content);
         let (path, basis) = (offer.request.file.path().cloned(), offer.request.basis);
+        let reading = offer.request.reading;
         self.send(peer, Message::Offer { id, size, content });
         if let Some(path) = path {
             self.send_if_understood(peer, Message::About { id, path, basis });
+        }
+        if let Reading::Patch(version) = reading {
+            self.send(peer, Message::Patch { id, version });
         }
     }
 

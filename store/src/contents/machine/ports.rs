@@ -107,7 +107,10 @@ pub enum Done {
         /// The reason.
         reason: PullFailure,
     },
+    /// [`Action::Finish`] of a patch: it needs no more bytes, but may wait for its former version.
+    Arrived(PullKey),
     /// [`Action::PassSmall`]: the engine gets the bytes. If they were wrong, the result is [`Self::PullFailed`].
+    /// [`Action::Local`]: it needs only the patches.
     Passed(ContentId),
     /// [`Action::Search`], for some of the chunks.
     Searched {

@@ -229,7 +229,13 @@ mod tests {
         jitter: Duration,
     }
 
-    const SLOW: Link = Link { bytes_per_ms: 2_500, burst: 0, transfers: 1, compression: |_| 1, jitter: Duration::ZERO };
+    const SLOW: Link = Link {
+        bytes_per_ms: 2_500,
+        burst: 0,
+        transfers: 1,
+        compression: |_| 1,
+        jitter: Duration::ZERO,
+    };
 
     /// What two minutes over a link gave.
     #[derive(Debug)]
@@ -281,7 +287,14 @@ mod tests {
                     let (window, unanswered, received) = &mut ends[at];
                     let delay = now.saturating_sub(asked_at);
                     window.answered(
-                        &Sample { len, wire_bytes, asked_at, delay, jitter: self.jitter, unanswered: *unanswered },
+                        &Sample {
+                            len,
+                            wire_bytes,
+                            asked_at,
+                            delay,
+                            jitter: self.jitter,
+                            unanswered: *unanswered,
+                        },
                         now,
                     );
                     (*unanswered, *received) = (*unanswered - len, *received + len);
@@ -373,7 +386,8 @@ mod tests {
             let drawn = now.subsec_nanos().wrapping_mul(2_654_435_761) >> 8;
             Duration::from_micros(200 + u64::from(drawn % 41_000).saturating_sub(1_000))
         };
-        let jitter = Duration::from_millis(20);
+        // The hosts count twice their mean wait.
+        let jitter = Duration::from_millis(40);
         let run = |bytes_per_ms, jitter| Link { bytes_per_ms, jitter, ..SLOW }.run(round_trip);
         let [unaware, aware] = [Duration::ZERO, jitter].map(|it| run(25_000, it).shares[0]);
         assert!(unaware < 10 && aware >= 50, "{unaware} % and {aware} %");
@@ -388,8 +402,17 @@ mod tests {
         for delay in [Duration::from_micros(200)].into_iter().chain([delay; 20]) {
             let (len, asked_at) = (PROOF_BYTES_MIN, now);
             now += delay;
-            window
-                .answered(&Sample { len, wire_bytes: len, asked_at, delay, jitter: Duration::ZERO, unanswered: len }, now);
+            window.answered(
+                &Sample {
+                    len,
+                    wire_bytes: len,
+                    asked_at,
+                    delay,
+                    jitter: Duration::ZERO,
+                    unanswered: len,
+                },
+                now,
+            );
         }
         window.admit(0, now)
     }

@@ -52,7 +52,10 @@ impl ContentWorker {
             Action::Supersede(pull) => self.supersede(pull),
             Action::SupersedeStaged(content) => self.supersede_staged(content),
             Action::Abandon(pull) => self.abandon(pull),
-            Action::Local { content, size } => return self.local(content, size),
+            Action::Local { content, size } if content.is_tree() => {
+                self.patches.wish(content, size);
+            }
+            Action::Local { content, size } => return self.copy_local(content, size),
             Action::StoreSmall { content, offset, len } => {
                 return Some(self.store_small(content, payload.get(offset..offset + len)));
             }
@@ -75,6 +78,9 @@ impl ContentWorker {
     }
 
     fn report(&mut self, event: ContentEvent) {
+        if self.patches.take_event(&event) {
+            return;
+        }
         if let ContentEvent::Held { ticket, content, holders, .. } = &event
             && let Some(copy) =
                 self.offers.get(ticket).filter(|_| self.database_offers.contains(ticket))
@@ -109,10 +115,17 @@ impl ContentWorker {
                 LiveFile::expecting(copy.open(&self.parts.staging), expect)
             }
         };
-        match opened {
-            Ok(live) if reading == Reading::InPlace => Some(self.serve_offer(ticket, live)),
-            Ok(live) => self.begin_snapshot(ticket, live, reading),
-            Err(error) => Some(offer_over(ticket, error)),
+        match (opened, reading) {
+            (Ok(live), Reading::InPlace | Reading::Patch(_)) => {
+                Some(self.serve_offer(ticket, live))
+            }
+            (Ok(live), Reading::Like(id)) => {
+                let done = self.serve_offer(ticket, live);
+                self.lists.readers.get_mut(&self.source_of(ticket))?.chunker.name_like(id);
+                Some(done)
+            }
+            (Ok(live), _) => self.begin_snapshot(ticket, live, reading),
+            (Err(error), _) => Some(offer_over(ticket, error)),
         }
     }
 
@@ -247,7 +260,7 @@ impl ContentWorker {
     }
 
     /// Looks for a wanted content on this node.
-    fn local(&mut self, content: ContentId, size: u64) -> Option<Done> {
+    pub(super) fn copy_local(&mut self, content: ContentId, size: u64) -> Option<Done> {
         let key = PullKey::Content(content);
         let absent = Some(Done::PullFailed { pull: key, reason: PullFailure::NotHere });
         if size <= INLINE_BYTES_MAX {

@@ -43,7 +43,7 @@ impl ContentWorker {
             }
         };
         partial.remove(&self.parts.staging);
-        let spare = (&self.parts.staging, Name::made(format!("t.own.{}.journal", ticket.0)));
+        let spare = (&*self.parts.staging, Name::made(format!("t.own.{}.journal", ticket.0)));
         let mut copy = DatabaseCopy::new((dir, database), partial.into_file(), effort, spare);
         if let Some(scope) = moment {
             match Marker::create(self.parts.watched.clone(), scope.marker(ticket.0)) {

@@ -51,7 +51,9 @@ impl ContentWorker {
     /// Whether a version has bytes that no file of this node holds.
     fn lacks(&self, body: &Body) -> bool {
         let Body::File { content, size: 1.. } = *body else { return false };
-        self.parts.history.read_packed(content).is_none() && self.open_content(content).is_none()
+        self.parts.history.read_packed(content).is_none()
+            && !self.parts.history.patches().has(content)
+            && self.open_content(content).is_none()
     }
 
     /// Whether a file in staging has a name of this thread, which does not know it.
@@ -60,7 +62,8 @@ impl ContentWorker {
             // The engine puts small contents there itself.
             let is_large =
                 self.parts.staging.look(name).is_surely(|stat| stat.size > INLINE_BYTES_MAX);
-            return is_large && !self.machine.is_staged(content);
+            // And it makes the files of patched versions.
+            return is_large && !content.is_tree() && !self.machine.is_staged(content);
         }
         let pulled = self.assemblies.values().map(|assembly| &assembly.partial);
         let whole = self.finishing.iter().map(|finishing| &finishing.partial);

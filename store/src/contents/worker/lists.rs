@@ -25,7 +25,11 @@ const LISTINGS_MAX: usize = 32;
 impl ContentWorker {
     pub(super) fn begin_list(&mut self, source: Source, file: ContentFile) {
         self.jobs.push(ReadJob::List { source, size: file.size() });
-        self.lists.readers.insert(source, ChunkReader::caching(file));
+        let mut reader = ChunkReader::caching(file);
+        if let Source::Content(content) = source {
+            reader.chunker.name_like(content);
+        }
+        self.lists.readers.insert(source, reader);
     }
 
     /// Forgets a list. Peers that still wait for it hear that it is gone.
@@ -147,6 +151,7 @@ impl ContentWorker {
             }
             Source::Offer(id) => {
                 let Some(live) = self.offers.get(&id.ticket) else { return };
+                let is_patch = self.machine.offers_patch(id.ticket);
                 let done = match live.look() {
                     Ok(stat) => Done::OfferHashed { ticket: id.ticket, content, stat },
                     Err(error) => offer_over(id.ticket, error),
@@ -154,6 +159,9 @@ impl ContentWorker {
                 // The peers must know the hash before they can finish.
                 self.input(Input::Done(done), &[]);
                 self.send_awaited_pages(source);
+                if is_patch {
+                    return;
+                }
             }
         }
         self.add_to_index(content, chunks.unwrap_or_default());

@@ -14,6 +14,9 @@ mod fsck;
 mod jobs;
 mod lists;
 mod pacer;
+mod patch_exchange;
+mod patch_jobs;
+mod patches;
 mod peer_queues;
 mod processor_wait;
 mod receive;
@@ -47,6 +50,7 @@ use self::chunk_lists::ChunkLists;
 use self::content_file::ContentFile;
 use self::damaged_files::DamagedFiles;
 use self::jobs::{Finishing, ReadJob};
+use self::patch_exchange::PatchExchange;
 use self::peer_queues::{Link, Pacers};
 use self::processor_wait::ProcessorWait;
 use self::scrubber::Scrubber;
@@ -96,7 +100,7 @@ pub struct ContentParts {
     /// A directory beside it that the watcher watches too.
     pub watched: Arc<Dir>,
     /// The staging directory.
-    pub staging: Dir,
+    pub staging: Arc<Dir>,
     /// The contents that [`super::staging::recover`] found there.
     pub recovered: Vec<Recovered>,
     /// The displaced versions.
@@ -147,6 +151,7 @@ pub struct ContentWorker {
     sole_copies: sole_copies::SoleCopies,
     cut_copies: cut_copies::CutCopies,
     spares: spares::Spares,
+    patches: PatchExchange,
     lists: ChunkLists,
     /// Contents that are being pulled into staging.
     assemblies: BTreeMap<PullKey, Assembly>,
@@ -208,6 +213,11 @@ impl ContentWorker {
         Self {
             remnants: Remnants::found_in(&parts.staging),
             scrubber: Scrubber::new(parts.scrub_interval),
+            patches: PatchExchange::new(
+                parts.history.patches().clone(),
+                parts.folder.clone(),
+                parts.staging.clone(),
+            ),
             parts,
             machine,
             #[cfg(not(test))]
@@ -274,6 +284,7 @@ impl ContentWorker {
         if !self.has_event_backlog() {
             worked |= self.assemble() | self.read_next_piece() | self.scrub(self.now());
         }
+        worked |= self.finish_patches() | self.exchange_patches();
         if self.is_batch_due(messages) {
             self.flush();
             self.finish_batch();
@@ -326,6 +337,9 @@ impl ContentWorker {
                 }
                 Ok(ContentCommand::Scrub(kind)) => self.order_scrub(kind),
                 Ok(ContentCommand::WithoutReaders(zones)) => self.spares.without_readers = zones,
+                Ok(ContentCommand::PatchHint(version, path, basis)) => {
+                    self.patches.hint(version, path, basis);
+                }
                 Ok(ContentCommand::DropRemnants) => {
                     self.remnants.expire(&self.parts.staging, Duration::MAX);
                 }
@@ -372,6 +386,7 @@ impl ContentWorker {
             BulkEvent::Up(peer) => {
                 let dialect = self.parts.wire.dialect(peer);
                 self.links.insert(peer, Link::new(dialect));
+                self.patches.reconnected(peer);
                 self.input(Input::Up(peer, dialect), &[]);
             }
             BulkEvent::Down(peer) => {
@@ -407,6 +422,7 @@ impl ContentWorker {
             let now = self.now();
             self.pacers.requested.charge(wire_bytes, (self.parts.rate_limit)(), now);
         }
+        self.patches.take_message(from, &message, payload);
         let expanded = self.expand(&message);
         let (message, payload) = match &expanded {
             Some((page, bytes)) => (page.clone(), bytes.as_slice()),
@@ -511,6 +527,7 @@ impl ContentWorker {
             select_biased! {
                 recv(self.parts.commands) -> command => self.first_command = command.ok(),
                 recv(self.parts.messages) -> message => self.first_message = message.ok(),
+                recv(self.patches.jobs.results()) -> done => self.patches.jobs.first = done.ok(),
                 default(time) => {}
             }
             if let Some(BulkEvent::Message { arrived, .. }) = &self.first_message {
@@ -520,6 +537,7 @@ impl ContentWorker {
         }
         let mut select = Select::new();
         select.recv(&self.parts.commands);
+        select.recv(self.patches.jobs.results());
         if !self.has_event_backlog() {
             select.recv(&self.parts.messages);
         }

@@ -60,7 +60,7 @@ impl Pacers {
             Outgoing::Plain(Message::Get { .. } | Message::GetSmall { .. }) => {
                 self.requested.free_at
             }
-            Outgoing::Plain(_) => Duration::ZERO,
+            Outgoing::Plain(_) | Outgoing::WithBytes(..) => Duration::ZERO,
             Outgoing::Piece { .. } | Outgoing::Small { .. } | Outgoing::Page { .. } => {
                 self.sent.free_at
             }
@@ -73,6 +73,8 @@ impl Pacers {
 pub(super) enum Outgoing {
     /// A message without bytes.
     Plain(Message),
+    /// One about patches, with the bytes that follow it.
+    WithBytes(Message, Vec<u8>),
     /// A piece, whose request `waited` so long for this thread.
     Piece { source: Source, offset: u64, len: u32, waited: Duration },
     /// Small contents.
@@ -184,6 +186,9 @@ impl ContentWorker {
                 }
                 return encode(message, 0);
             }
+            Outgoing::WithBytes(message, bytes) => {
+                return [encode(message, 0).as_slice(), bytes].concat();
+            }
             Outgoing::Piece { source, offset, len, waited } => {
                 (self.piece(*source, *offset, *len), *waited)
             }
@@ -196,7 +201,9 @@ impl ContentWorker {
         };
         let frame = match dialect {
             Dialect::WholeFiles => frame,
-            Dialect::Chunks | Dialect::Patches => envelope::seal(frame, || waited + self.now().saturating_sub(now)),
+            Dialect::Chunks | Dialect::Patches => {
+                envelope::seal(frame, || waited + self.now().saturating_sub(now))
+            }
         };
         let bytes = u64::try_from(frame.len()).unwrap_or_default();
         self.pacers.sent.charge(bytes, rate, now);

@@ -67,6 +67,7 @@ impl ContentWorker {
             pass.steps.extend(FsckStep::ALL.map(ScrubStep::Fsck));
         }
         self.scrubber.ordered = Some(pass);
+        self.patches.check();
     }
 
     /// A pass over everything. Each run begins at another row, so that restarts do not keep it from the last ones.
@@ -94,8 +95,13 @@ impl ContentWorker {
             if self.scrubber.copies.is_none() {
                 self.notify(ContentEvent::VerifiedCopies(snapshot));
             }
-        } else if let Some(mut pass) = self.scrubber.ordered.take() {
+        } else if let Some(mut pass) =
+            self.scrubber.ordered.take_if(|it| it.has_steps() || !self.patches.is_checking)
+        {
             pass.report.done = !self.step_pass(&mut pass);
+            if pass.report.done {
+                self.report_patches(&mut pass.report);
+            }
             if pass.report.done || now >= self.scrubber.reported_at + TICK {
                 self.scrubber.reported_at = now;
                 self.notify(ContentEvent::Scrubbed(Box::new(pass.report.clone())));
@@ -109,12 +115,23 @@ impl ContentWorker {
         true
     }
 
+    /// Adds what the check of the patches has found.
+    fn report_patches(&mut self, report: &mut ScrubReport) {
+        report.bytes += std::mem::take(&mut self.patches.checked_bytes);
+        for version in std::mem::take(&mut self.patches.found_damaged) {
+            report.repaired.add(format!(
+                "the patch of the version {version} was corrupt, and is being requested from the other hosts"
+            ));
+        }
+    }
+
     fn scrub_in_background(&mut self, now: Duration) {
         let mut pass = self.scrubber.background.take().unwrap_or_else(|| self.whole_pass());
         let (before, was_reading) = (pass.report.bytes, pass.reading.is_some());
         if !self.step_pass(&mut pass) {
             let ScrubReport { files, versions, bytes, .. } = pass.report;
             log::info!("event=scrubbed files={files} versions={versions} bytes={bytes}");
+            self.patches.check();
             self.scrubber.pacer.free_at =
                 now.saturating_add(self.scrubber.interval.unwrap_or_default());
             return;
@@ -161,7 +178,9 @@ impl ContentWorker {
                     if *drops_cache {
                         file.file().write_behind(0, file.size());
                     }
-                    *reading = Some((subject, ChunkReader::new(file)));
+                    let mut reader = ChunkReader::new(file);
+                    reader.chunker.name_like(subject.content());
+                    *reading = Some((subject, reader));
                 }
                 Err(error) => subject.not_read(error, report),
             },

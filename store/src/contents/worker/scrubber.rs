@@ -77,6 +77,10 @@ impl FsckStep {
 }
 
 impl ScrubPass {
+    pub(super) fn has_steps(&self) -> bool {
+        self.reading.is_some() || !self.steps.is_empty()
+    }
+
     pub(super) fn add(&mut self, subject: Subject) {
         let is_read = self.reading.as_ref().is_some_and(|(read, _)| *read == subject);
         let step = ScrubStep::Read(subject);
@@ -87,6 +91,14 @@ impl ScrubPass {
 }
 
 impl Subject {
+    /// The content that it should have.
+    pub(super) fn content(&self) -> ContentId {
+        match self {
+            Self::File(file) => file.content,
+            Self::Version(content) => *content,
+        }
+    }
+
     /// Reports an error that says nothing about the stored bytes.
     pub(super) fn not_read(&self, error: ReadError, report: &mut ScrubReport) {
         let (ReadError::Unreadable(why) | ReadError::Damaged(why)) = error else {

@@ -61,6 +61,7 @@ impl ContentWorker {
         buffer: &mut [u8],
         offset: u64,
     ) -> Result<(), ReadError> {
+        self.patches.use_made(content, self.now());
         if !self.served.iter().any(|(open, _)| *open == content) {
             let served = self.open_content(content).ok_or(ReadError::Changed)?;
             self.served.truncate(SERVED_MAX - 1);
@@ -89,7 +90,8 @@ impl ContentWorker {
 
     /// A file of this node that holds a content.
     pub(super) fn open_content(&self, content: ContentId) -> Option<ContentFile> {
-        let staged = open_staged(&self.parts.staging, content);
+        let staged =
+            open_staged(&self.parts.staging, content).or_else(|| self.patches.open_made(content));
         staged.map(ContentFile::Ours).or_else(|| self.open_elsewhere(content))
     }
 

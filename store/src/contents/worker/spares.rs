@@ -77,7 +77,7 @@ impl ContentWorker {
             }
             // A power outage must not bring the file back into the folder once its bytes are changed.
             let parent = path.split().and_then(|(parent, _)| folder.dir(&parent).ok());
-            let has_left = parent.iter().chain([staging]).all(|dir| dir.sync().is_ok());
+            let has_left = parent.iter().chain([&**staging]).all(|dir| dir.sync().is_ok());
             let open = || {
                 if is_unread {
                     staging.open_unread_to_patch(&name)

@@ -49,6 +49,7 @@ impl ContentWorker {
         self.served.clear();
         self.drop_sole_copies(now);
         self.release_cut_copies(now);
+        self.patches.keep_up(&self.machine, now);
         let doubtful = std::mem::take(&mut self.upkeep.doubtful);
         for list in self.next_lists(&doubtful) {
             if self.is_useful(&list) {

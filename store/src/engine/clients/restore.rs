@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use pickbox_raft::core::ids::Index as LogIndex;
 
 use crate::agreed::level::Level;
+use crate::content_id::ContentId;
 use crate::engine::clients::draft_files::DraftContent;
 use crate::engine::clients::file_version::content_of;
 use crate::engine::clients::pending_restores::{
@@ -191,7 +192,7 @@ impl Engine {
         if size <= restore.room_for_one()
             && let Some(data) = self.whole_piece(content, size)?
         {
-            let new = Incoming { inline: Some(data), ..new.clone() };
+            let new = with_bytes(new, data);
             restore.room -= size;
             restore.set(position, FileContent::Here(new));
             return Ok(());
@@ -231,7 +232,7 @@ impl Engine {
         let content = match self.take_draft(draft, restore.room_for_one()).map_err(refused)? {
             DraftContent::Bytes(data) => {
                 restore.room -= u64::try_from(data.len()).unwrap_or(0).min(restore.room);
-                FileContent::Here(Incoming { inline: Some(data), ..new.clone() })
+                FileContent::Here(with_bytes(new, data))
             }
             DraftContent::File(file) => FileContent::Large(file, new.attributes.clone()),
         };
@@ -318,6 +319,17 @@ impl Engine {
         }
         Ok(ops)
     }
+}
+
+/// A version with its bytes in the entry. The log checks those by their SHA-256, also if the version had a tree.
+fn with_bytes(new: &Incoming, data: Vec<u8>) -> Incoming {
+    let body = match new.body {
+        Body::File { size, content } if content.is_tree() => {
+            Body::File { size, content: ContentId::of(&data) }
+        }
+        ref body => body.clone(),
+    };
+    Incoming { body, attributes: new.attributes.clone(), inline: Some(data) }
 }
 
 /// Adds a step for the attributes behind each restored content, because a write by path changes only the bytes. In

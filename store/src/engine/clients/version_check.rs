@@ -52,6 +52,9 @@ impl VersionCheck {
 
     /// `None` if the file turns out not to have the content.
     fn step(&mut self, file: &File, range: ContentRange) -> Option<()> {
+        if self.hashed_bytes == 0 {
+            self.hasher = Hasher::like(range.content);
+        }
         for _ in 0..STEP_PIECES {
             let piece = ContentRange { offset: self.hashed_bytes, ..range }.read(file)?;
             self.hasher.update(&piece);

@@ -165,8 +165,9 @@ impl Engine {
         let (Some(seen), Some(path)) = (row.seen, self.path_of_row(local)?) else {
             return Ok(None);
         };
-        // The version of a database includes the commits in its log.
+        // The version of a database includes the commits in its log. A patched file moves on before it is read.
         if self.scrubs.distrusts(local)
+            || self.disk.history.patches().has(range.content)
             || is_database_with_wal(&self.disk.folder, &path, &seen.stat)
         {
             return Ok(None);

@@ -290,8 +290,7 @@ fn version_summary(record: &Record) -> VersionSummary {
     let index = record.made().get();
     match &record.body {
         Body::File { size, content } => {
-            let sha256 = Some(content.to_string());
-            VersionSummary { index, kind: Kind::File, size: *size, sha256 }
+            VersionSummary { index, kind: Kind::File, size: *size, sha256: content.sha256() }
         }
         Body::Directory => VersionSummary { index, kind: Kind::Directory, size: 0, sha256: None },
         Body::Symlink { target } => {

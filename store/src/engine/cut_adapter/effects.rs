@@ -22,11 +22,10 @@ impl Engine {
             CutEffect::Answer(request, answer) => (request.reply)(Answer::PauseService(answer)),
             CutEffect::Request(request) => self.request(request)?,
             CutEffect::StartJob(work) => {
-                let ring = self.cut_bell.ring.clone();
+                let ring = self.bell.ringer();
                 self.in_background(move || {
                     (work.0)();
-                    // A bell that is ringing already is enough.
-                    let _ = ring.try_send(());
+                    ring();
                 });
             }
             CutEffect::Discard(litter) => drop(self.in_background(|| drop(litter))),
@@ -72,7 +71,9 @@ impl Engine {
                 ticket,
                 file: OfferedFile::Cut { path, copy: file.copy.clone() },
                 expect: file.stat,
-                reading: Reading::InPlace,
+                reading: file
+                    .patched
+                    .map_or(Reading::InPlace, |(version, _)| Reading::Patch(version)),
                 basis: file.basis,
                 peers: peers.clone(),
                 quorum: quorum.clone(),

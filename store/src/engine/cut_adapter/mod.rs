@@ -7,7 +7,6 @@ mod diverting;
 mod effects;
 mod view;
 
-use crossbeam_channel::{Receiver, Sender, bounded};
 use pickbox_raft::terminal::shell_word;
 
 use crate::alarm::Alarm;
@@ -20,20 +19,6 @@ use crate::op::{Change, Op, Outcome};
 use crate::pattern::Pattern;
 use crate::problem_kind::ProblemKind;
 use crate::rules::{Assignment, OpenFiles};
-
-/// Wakes the engine when a job of a cut is done. A paused service cannot wait for the next tick.
-#[derive(Debug)]
-pub(super) struct Bell {
-    ring: Sender<()>,
-    pub(super) heard: Receiver<()>,
-}
-
-impl Default for Bell {
-    fn default() -> Self {
-        let (ring, heard) = bounded(1);
-        Self { ring, heard }
-    }
-}
 
 impl Engine {
     /// Hands an event to the cuts, and carries out its effects.

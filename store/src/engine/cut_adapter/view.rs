@@ -1,6 +1,7 @@
 //! What the cuts read of the engine.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use pickbox_raft::core::ids::NodeId;
 
@@ -17,6 +18,7 @@ use crate::ignored::Ignored;
 use crate::index::Index;
 use crate::kept_cuts::GuardTerms;
 use crate::name::{Name, RelPath};
+use crate::patches::PatchStore;
 use crate::placed::{LocalId, Seen};
 use crate::record::Body;
 use crate::securing::Obstacle;
@@ -44,6 +46,7 @@ impl CutView for Engine {
             Condition::AfterOutage => self.lifecycle.outage.is_some(),
             Condition::ShortOfSpace => self.waits_for_space(),
             Condition::HasReflinks => self.disk.history.has_reflinks(),
+            Condition::HasPeers => !self.peers().is_empty(),
             Condition::Proposing => self.outbound.in_flight.is_some(),
             Condition::Writes(directory) => self.writers.is_own(directory),
             Condition::HasAllOf(directory) => {
@@ -94,6 +97,10 @@ impl CutView for Engine {
 
     fn staging(&self) -> &Dir {
         &self.disk.staging
+    }
+
+    fn patches(&self) -> &Arc<PatchStore> {
+        self.disk.history.patches()
     }
 
     fn look(&mut self, parent: LocalId, name: &Name) -> Found {

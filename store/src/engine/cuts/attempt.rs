@@ -217,6 +217,7 @@ impl Step<'_> {
         }
         if let Some(attempt) = &mut service.attempt {
             attempt.stillness.clear();
+            attempt.paused_wall_ms = Some(self.view.wall_ms());
             let waited = attempt
                 .commits_wait_since
                 .take()

@@ -12,11 +12,15 @@ use super::service::{Interruption, Phase, ServiceCuts};
 use super::step::Step;
 use super::view::Condition;
 use crate::cuts::WriteAccess;
+use crate::engine::fatal::Fatal;
+use crate::engine::outbound::transfers::{content_of, large_content};
 use crate::folder::{Folder, FolderError};
+use crate::interim::PATCHED_BYTES_MIN;
 use crate::name::RelPath;
+use crate::patches::PATCHED_BYTES_MAX;
 use crate::rules::OpenFiles;
 use crate::securing::{
-    Copier, FileOrder, JobResult, Method, Obstacle, Round, SecuredBytes, Securer, Trust,
+    Copier, FileOrder, JobResult, Method, Obstacle, PatchStart, Round, SecuredBytes, Securer, Trust,
 };
 use crate::service_lag::OPEN_NAMED_MAX;
 use crate::sqlite::SideFile;
@@ -73,10 +77,16 @@ impl Step<'_> {
         Ok(Job { result, is_cancelled })
     }
 
-    fn method_for(&self, service: &ServiceCuts, path: &RelPath, entry: &DraftEntry) -> Method {
+    fn method_for(
+        &self,
+        service: &ServiceCuts,
+        (path, entry): (&RelPath, &DraftEntry),
+        is_patched: bool,
+    ) -> Method {
         let (stat, habits) = (&entry.seen.stat, &service.habits);
-        let is_worth_a_risk =
-            !self.view.holds(Condition::HasReflinks) && self.now_ms >= habits.careful_until_ms;
+        let is_worth_a_risk = !is_patched
+            && !self.view.holds(Condition::HasReflinks)
+            && self.now_ms >= habits.careful_until_ms;
         let is_finished = entry.is_new || habits.growing.contains(path) || service.is_at_rest();
         let extended_min =
             if self.view.folder().is_simulated() { IN_PLACE_BYTES_MIN } else { EXTENDED_BYTES_MIN };
@@ -84,7 +94,9 @@ impl Step<'_> {
         match service.supervisor.open.get(&stat.ino).map(|it| it.access) {
             None if self.view.holds(Condition::ShortOfSpace) && stat.size > 0 => Method::InPlace,
             _ if stat.size < IN_PLACE_BYTES_MIN => Method::Copy,
-            None if is_worth_a_risk && is_finished || service.lacks_room() => Method::InPlace,
+            None if is_worth_a_risk && is_finished || !is_patched && service.lacks_room() => {
+                Method::InPlace
+            }
             Some(WriteAccess::Appends) if is_worth_a_risk && stat.size >= extended_min => {
                 Method::Extend
             }
@@ -98,6 +110,47 @@ impl Step<'_> {
         }
     }
 
+    /// What the patch of a file begins from, if it travels as one. A finished upload keeps its SHA-256 and its chunks.
+    fn patch_start(
+        &self,
+        service: &ServiceCuts,
+        path: &RelPath,
+        entry: &DraftEntry,
+    ) -> Result<Option<PatchStart>, Fatal> {
+        let (stat, index, store) = (&entry.seen.stat, self.view.index(), self.view.patches());
+        let least =
+            if self.view.folder().is_simulated() { IN_PLACE_BYTES_MIN } else { PATCHED_BYTES_MIN };
+        let has_patches = index.rules().has_patches(&service.directory, index.level())
+            && self.view.holds(Condition::HasPeers)
+            && !self.view.holds(Condition::ShortOfSpace);
+        if !has_patches || !(least..=PATCHED_BYTES_MAX).contains(&stat.size) {
+            return Ok(None);
+        }
+        // The file may have had another name in the last cut.
+        let rows = self.view.rows();
+        let row = rows.tables()?.of_inode(stat.ino)?.map_or(Ok(None), |id| rows.get(id))?;
+        let own = row.filter(|it| it.seen.as_ref().is_some_and(|it| it.stat.same_inode(stat)));
+        let own = own.and_then(|it| large_content(&it.base?.view.body));
+        let imported = match &entry.bytes {
+            DraftBytes::Wanted(Some(earlier)) => {
+                earlier.patch.as_ref().and_then(|it| it.former.as_ref())
+            }
+            _ => None,
+        };
+        let imported = imported.map(|it| it.version);
+        let former = [own, content_of(index.record_at(path)?.as_ref()), imported]
+            .into_iter()
+            .flatten()
+            .find_map(|it| store.hold(it));
+        let changes_in_place = own.is_some()
+            && !service.habits.growing.contains(path)
+            && (former.is_some() || !service.is_at_rest());
+        let is_patched = changes_in_place || service.supervisor.open.contains_key(&stat.ino);
+        // Without room for its first version, the file can still be sent from the folder.
+        let has_room = former.is_some() || !service.lacks_room();
+        Ok((is_patched && has_room).then(|| PatchStart { store: store.clone(), former }))
+    }
+
     /// Has the files secured that need it.
     pub(super) fn secure_draft(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
         let mut wanted: Vec<_> = service
@@ -106,14 +159,18 @@ impl Step<'_> {
             .filter(|(_, it)| matches!(it.bytes, DraftBytes::Wanted(_)))
             .collect();
         wanted.sort_by_key(|(_, it)| Reverse(it.seen.stat.size));
-        let order = |(path, entry): (&RelPath, &DraftEntry)| FileOrder {
-            path: path.clone(),
-            method: self.method_for(service, path, entry),
-            open: service.supervisor.open.get(&entry.seen.stat.ino).copied(),
-            expected: entry.origin.as_ref().map(|it| it.content),
-            earlier: None,
+        let order = |(path, entry): (&RelPath, &DraftEntry)| {
+            let patch = self.patch_start(service, path, entry)?;
+            Ok(FileOrder {
+                path: path.clone(),
+                method: self.method_for(service, (path, entry), patch.is_some()),
+                open: service.supervisor.open.get(&entry.seen.stat.ino).copied(),
+                expected: entry.origin.as_ref().map(|it| it.content),
+                patch,
+                earlier: None,
+            })
         };
-        let mut orders: Vec<_> = wanted.into_iter().map(order).collect();
+        let mut orders = wanted.into_iter().map(order).collect::<Result<Vec<_>, Fatal>>()?;
         for order in &mut orders {
             if let Some(DraftEntry { bytes: DraftBytes::Wanted(earlier), .. }) =
                 service.draft.get_mut(&order.path)
@@ -190,11 +247,11 @@ impl Step<'_> {
             service.directory.clone(),
             service.attempt.as_mut().map(|it| std::mem::take(&mut it.leftovers)),
         );
-        let job = self.start_job(&service.directory, move |folder, _| {
+        let job = self.start_job(&service.directory, move |folder, mut copier| {
             drop(leftovers);
             let failure = unfinished
                 .iter_mut()
-                .find_map(|(path, it)| Some((path.clone(), it.finish().err()?)));
+                .find_map(|(path, it)| Some((path.clone(), it.finish(&mut copier).err()?)));
             let failure = failure
                 .or_else(|| sync(&folder, &job).err().map(|_| (directory, Obstacle::Unreadable)));
             JobResult { secured: unfinished, failure, ..JobResult::default() }

@@ -12,7 +12,7 @@ use crate::files::Index;
 use crate::folder::Kind;
 use crate::name::RelPath;
 use crate::placed::Seen;
-use crate::securing::{SecuredBytes, Trust};
+use crate::securing::{COMPARED_PER_COPIED, SecuredBytes, Trust};
 
 /// The rows that are not written yet.
 #[derive(Debug)]
@@ -39,7 +39,9 @@ impl Step<'_> {
     pub(super) fn land_draft(&mut self, service: &mut ServiceCuts) {
         let (Some(attempt), draft) = (&mut service.attempt, &service.draft) else { return };
         if let Phase::Sending = attempt.phase {
-            let copied_bytes = draft.size_of(|it| matches!(it, SecuredBytes::Copy(_)));
+            // A patched file is only compared, and only here.
+            let copied_bytes = draft.size_of(|it| matches!(it, SecuredBytes::Copy(_)))
+                + draft.size_of(|it| matches!(it, SecuredBytes::Patch(_))) / COMPARED_PER_COPIED;
             log::debug!(
                 "event=cut directory=\"{}\" paths={} copied_bytes={copied_bytes} took_ms={}",
                 service.directory,
@@ -87,7 +89,9 @@ impl Step<'_> {
             }
             entry.iter().try_for_each(|entry| self.land_entry(service, &path, entry, index))?;
             service.landed_copies.extend(entry.filter(|it| {
-                it.secured().is_some_and(|it| matches!(it.bytes, SecuredBytes::Copy(_)))
+                it.secured().is_some_and(|it| {
+                    matches!(it.bytes, SecuredBytes::Copy(_) | SecuredBytes::Patch(_))
+                })
             }));
         } else {
             (service.attempt, service.draft) = (None, CutDraft::default());

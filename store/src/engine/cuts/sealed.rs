@@ -16,6 +16,8 @@ pub(in crate::engine) struct SealedCut {
     pub(in crate::engine) directory: RelPath,
     /// The token of the turn.
     pub(in crate::engine) token: Index,
+    /// When its pause ended, in milliseconds since 1970. An attempt without a pause has none.
+    pub(in crate::engine) paused_ms: Option<u64>,
     /// Any number of `Put`, `Remove`, `Rename`, `Attributes` and `DirectoryTime`, as in a transaction.
     pub(in crate::engine) steps: Vec<Step<CutContent>>,
     /// Operations for the entry at which the cut takes effect.
@@ -43,6 +45,8 @@ pub(in crate::engine) struct CutFile {
     pub(in crate::engine) is_open: bool,
     /// See [`OfferRequest::basis`](crate::contents::OfferRequest::basis).
     pub(in crate::engine) basis: Option<ContentId>,
+    /// If the copy is a patch: the version that it leads to, and the size of that.
+    pub(in crate::engine) patched: Option<(ContentId, u64)>,
 }
 
 /// Why a sealed cut will not take effect.

@@ -99,6 +99,7 @@ impl Step<'_> {
         let cut = SealedCut {
             directory: service.directory.clone(),
             token: service.token,
+            paused_ms: service.attempt.as_ref().and_then(|it| it.paused_wall_ms),
             steps,
             companions: Vec::new(),
         };
@@ -218,6 +219,20 @@ impl Step<'_> {
                     Some(bytes.clone()),
                 );
             }
+            (Some((SecuredBytes::Patch(made), _)), _) => {
+                let (version, size) = (made.hold.version, made.size);
+                if content_of(self.view.index().record_at(path)?.as_ref()) == Some(version) {
+                    return Ok(Some(ContentSource::Logged(path.clone())));
+                }
+                return Ok(Some(ContentSource::New(CutContent::File(CutFile {
+                    copy: Some(made.file.place.clone()),
+                    stat: made.file.stat,
+                    attributes: entry.seen.attributes(),
+                    is_open,
+                    basis: None,
+                    patched: Some((version, size)),
+                }))));
+            }
             (Some((SecuredBytes::Copy(copy), _)), _) => (Some(copy.place.clone()), copy.stat),
             (Some((SecuredBytes::InPlace, stat)), _) => (None, stat),
             (_, Some(origin))
@@ -241,6 +256,7 @@ impl Step<'_> {
             attributes: entry.seen.attributes(),
             is_open,
             basis,
+            patched: None,
         }))))
     }
 }

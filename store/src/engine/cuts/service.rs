@@ -71,6 +71,8 @@ pub(super) struct Attempt {
     pub(super) is_at_rest: bool,
     /// Whether the directory stands still.
     pub(super) is_paused: bool,
+    /// When it last did, in milliseconds since 1970.
+    pub(super) paused_wall_ms: Option<u64>,
     /// Whether its databases are secured, so that only [late files](super::late_files) are added.
     pub(super) only_adds: bool,
     pub(super) stillness: Vec<Stillness>,
@@ -94,6 +96,7 @@ impl Attempt {
             rounds: 0,
             is_at_rest,
             is_paused: false,
+            paused_wall_ms: None,
             only_adds: false,
             stillness: Vec::new(),
             commits_wait_since: None,

@@ -1,6 +1,7 @@
 //! All that the cuts know of the rest of the host.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use pickbox_raft::core::ids::NodeId;
 
@@ -13,6 +14,7 @@ use crate::ignored::Ignored;
 use crate::index::Index;
 use crate::kept_cuts::GuardTerms;
 use crate::name::{Name, RelPath};
+use crate::patches::PatchStore;
 use crate::placed::{LocalId, Seen};
 use crate::record::Body;
 use crate::securing::Obstacle;
@@ -30,6 +32,8 @@ pub(in crate::engine) enum Condition<'a> {
     AfterOutage,
     ShortOfSpace,
     HasReflinks,
+    /// The cluster has other members.
+    HasPeers,
     /// A proposal of it is in flight.
     Proposing,
     /// It is the writer of a directory.
@@ -65,6 +69,7 @@ pub(in crate::engine) trait CutView {
 
     fn folder(&self) -> &Folder;
     fn staging(&self) -> &Dir;
+    fn patches(&self) -> &Arc<PatchStore>;
     /// Looks at a name in the directory of a row.
     fn look(&mut self, parent: LocalId, name: &Name) -> Found;
     /// Whether the file of a row may be an SQLite database.

@@ -13,7 +13,6 @@
 //! [`Level::RULES`]: crate::agreed::level::Level::RULES
 
 mod alarms;
-pub(super) mod background;
 mod fences;
 pub(super) mod late_writes;
 mod pace;

@@ -95,7 +95,7 @@ impl Engine {
         hint: Hint,
     ) -> Result<Seen, Fatal> {
         if let Seen::Small { stat, .. } = seen
-            && self.inbound.database_writes.writes_to(&stat)
+            && self.inbound.writes_to(&stat)
         {
             return Ok(Seen::Large(stat));
         }

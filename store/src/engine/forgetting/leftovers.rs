@@ -56,6 +56,10 @@ impl Engine {
         if !self.has_scanned() {
             return Ok(Some("it has not scanned its folder yet"));
         }
+        if self.disk.history.patches().has_forgotten() {
+            self.disk.history.request_trim();
+            return Ok(Some("it is merging the patches of a large file"));
+        }
         Ok(self.clear_staging()?.then_some("it is ending a transfer"))
     }
 

@@ -161,7 +161,10 @@ impl Engine {
     /// never committed or have left the list. Any of them may be of the forgotten file. Returns the work of that.
     fn remove_unlisted(&mut self, group: u8) -> Result<usize, Fatal> {
         let mut work = 0;
-        for content in self.disk.history.group(group)?.into_iter().flatten() {
+        let mut contents = self.disk.history.patches().versions();
+        contents.retain(|it| it.0.first() == Some(&group));
+        contents.extend(self.disk.history.group(group)?.into_iter().flatten());
+        for content in contents {
             let is_known =
                 !self.index.newest_history(&HistoryFilter::Content(content), 1)?.is_empty()
                     || !self.index.holders_of_content(content, 1)?.is_empty()

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::staged::Staged;
+use crate::background::Background;
 use crate::content_id::ContentId;
-use crate::engine::databases::background::Background;
 use crate::folder::Stat;
 use crate::name::Name;
 use crate::placed::Placed;

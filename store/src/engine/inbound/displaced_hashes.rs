@@ -33,10 +33,10 @@ pub(super) enum Hashed {
 }
 
 impl DisplacedHashes {
-    /// Hashes the next part of a file. If its `stat` has changed, this starts over.
-    pub(super) fn step(&mut self, id: LocalId, file: &File, stat: Stat) -> Hashed {
+    /// Hashes the next part of a file. If its `stat` has changed, this starts over with `hasher`.
+    pub(super) fn step(&mut self, id: LocalId, file: &File, stat: Stat, hasher: Hasher) -> Hashed {
         let begun = self.0.remove(&id).filter(|begun| begun.stat.same_to_ctime(&stat));
-        let mut begun = begun.unwrap_or(Begun { stat, offset: 0, hasher: Hasher::default() });
+        let mut begun = begun.unwrap_or(Begun { stat, offset: 0, hasher });
         let (mut buffer, end) = (vec![0; PIECE_BYTES], begun.offset + STEP_BYTES);
         while begun.offset < end {
             match file.read_at(&mut buffer, begun.offset) {

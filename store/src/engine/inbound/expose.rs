@@ -1,5 +1,6 @@
 //! Moves a new version from staging into the folder: to a free name, or in exchange for the old version.
 
+use crate::content_id::ContentId;
 use crate::contents::ContentCommand;
 use crate::engine::databases::placing::DetachedDatabase;
 use crate::engine::disk::long_lists::with_long_lists;
@@ -130,9 +131,11 @@ impl Engine {
             return Ok(());
         };
         let dir = self.dir_step(row.parent)?;
+        self.patch_in_place((local, &row), id, record, &dir)?;
         let mut of = self.properties_of(id, record)?;
         let mut staged = self.stage_any(id, record).inspect_err(|why| {
             if let (WaitReason::Content(_), Some(basis)) = (why, large_content(&old_base.view.body))
+                && !large_content(&record.body).is_some_and(ContentId::is_tree)
             {
                 // Before the fetch, which may be among the messages already.
                 self.out.push_front(Outgoing::Content(ContentCommand::Basis(basis)));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use pickbox_types::sqlite::state::Hindrance;
 
-use crate::engine::databases::background::Background;
+use crate::background::Background;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::database_writes::{FormerVersion, WriteTarget};
 use crate::engine::inbound::staged::Staged;

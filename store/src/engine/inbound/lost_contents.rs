@@ -111,7 +111,10 @@ impl Engine {
         let is_staged = self.look_in_staging(content).may_exist();
         // The log here may be ahead or behind. If it does not name the content, this node cannot say that it has none.
         let is_known = !files.is_empty() && files.len() < FILES_MAX;
-        Ok(is_staged || !is_known || self.disk.history.has(content))
+        Ok(is_staged
+            || !is_known
+            || self.disk.history.has(content)
+            || self.disk.history.patches().has(content))
     }
 
     /// Whether the row of a file has a content, or may have it: it is not read yet, or not settled.

@@ -30,6 +30,8 @@ pub(super) mod out_of_sight;
 mod outcomes;
 mod outdated;
 mod own_proposal;
+mod patch_writes;
+mod patched;
 mod place;
 mod quarantine;
 mod relocate;
@@ -55,9 +57,11 @@ use self::incoming::Incoming;
 use self::landed_rows::LandedRows;
 use self::open_swaps::Swaps;
 use self::outdated::Outdated;
+use self::patch_writes::PatchWrites;
 use self::stuck::Stuck;
 use self::unplaced::Unplaced;
 use crate::engine::outbound::in_flight::Flight;
+use crate::folder::Stat;
 use crate::name::Name;
 use crate::placed::{LocalId, Seen};
 use crate::reconcile::Base;
@@ -90,12 +94,18 @@ pub(super) struct Inbound {
     pub(super) swaps: Swaps,
     content_search: ContentSearch,
     pub(super) database_writes: DatabaseWrites,
+    patch_writes: PatchWrites,
 }
 
 impl Inbound {
     /// Attempts to bring a file to what the log says, so far.
     pub(super) fn tried_count(&self) -> u64 {
         self.tried_count
+    }
+
+    /// Whether a version is being written into this file, so that its bytes are no edit and no version.
+    pub(super) fn writes_to(&self, stat: &Stat) -> bool {
+        self.database_writes.writes_to(stat) || self.patch_writes.writes_to(stat)
     }
 
     /// Files outside the folder that wait for a row.

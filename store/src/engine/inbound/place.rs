@@ -224,6 +224,9 @@ impl Engine {
         if self.inbound.database_writes.has(id) {
             return Err(WaitReason::DatabaseInUse(DatabaseWait::Writing, None).into());
         }
+        if self.inbound.patch_writes.writes(id) {
+            return Err(WaitReason::Patching.into());
+        }
         let (record, local) = (self.index.record(id)?, self.row_of(id)?);
         if self.place_ignored(id, record.as_ref(), local)?
             || self.place_side_file(record.as_ref(), local)?

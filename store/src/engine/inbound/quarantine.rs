@@ -19,10 +19,12 @@ use crate::engine::inbound::displaced::{
 };
 use crate::engine::inbound::displaced_hashes::Hashed;
 use crate::engine::inbound::staged::file_of_staged;
+use crate::engine::outbound::transfers::large_content;
 use crate::engine::pending::reason::Quarantined;
 use crate::engine::sightings::attributes::AttributesUnknown;
 use crate::engine::state::Engine;
 use crate::folder::{Dir, FolderError, Found, Kind, Stat};
+use crate::hasher::Hasher;
 use crate::name::Name;
 use crate::placed::{LocalId, Placed, RowState, Seen};
 use crate::reconcile::Base;
@@ -457,7 +459,9 @@ impl Engine {
         known.extend(self.index.record(base.id)?.map(|record| record.body));
         known.retain(|body| matches!(body, Body::File { size, .. } if *size == stat.size));
         let file = (!known.is_empty()).then(|| self.disk.quarantine.open_read(&row.name).ok());
-        match file.flatten().map(|file| self.inbound.hashes.step(id, &file, stat)) {
+        let hasher =
+            known.first().and_then(large_content).map_or_else(Hasher::default, Hasher::like);
+        match file.flatten().map(|file| self.inbound.hashes.step(id, &file, stat, hasher)) {
             Some(Hashed::InPart) => self.keep(id, Quarantined::Unexamined),
             Some(Hashed::Whole(body)) if known.contains(&body) => {
                 self.record_content(id, row, stat, body)

@@ -307,6 +307,9 @@ impl Engine {
             return self.write_staged(name, NewFile { bytes: &[], properties, xattrs });
         }
         let whole = whole_name(content);
+        if content.is_tree() && !self.look_in_staging(content).surely_exists() {
+            self.stage_patched(id, record, (content, size))?;
+        }
         if self.look_in_staging(content).is_surely(|stat| stat.size == size) {
             let synced = self.sync_old_version(&whole, record, size).map_err(WaitReason::Blocked);
             match synced
@@ -383,7 +386,13 @@ impl Engine {
         self.fetch_as(content, size, from, FetchForm::Staged);
     }
 
-    fn fetch_as(&mut self, content: ContentId, size: u64, from: Vec<NodeId>, form: FetchForm) {
+    pub(super) fn fetch_as(
+        &mut self,
+        content: ContentId,
+        size: u64,
+        from: Vec<NodeId>,
+        form: FetchForm,
+    ) {
         if self.contents.transfers.fetching.insert(content) {
             let fetch = ContentCommand::Fetch { content, size, from, form };
             self.out.push_back(Outgoing::Content(fetch));

@@ -76,6 +76,7 @@ impl Stuck {
             | WaitReason::NameVacated
             | WaitReason::GitLock
             | WaitReason::RemovalsFirst
+            | WaitReason::Patching
             | WaitReason::DatabaseInUse(..)
             | WaitReason::DirectoryFirst
             | WaitReason::Repeats { .. } => {

@@ -21,7 +21,8 @@ impl Engine {
         self.next_tick(
             !self.inbound.stuck.is_empty()
                 || self.inbound.rowless_count() > 0
-                || !self.inbound.database_writes.is_empty(),
+                || !self.inbound.database_writes.is_empty()
+                || !self.inbound.patch_writes.is_empty(),
         )
         .or(later.min())
     }

@@ -32,6 +32,8 @@ pub(in crate::engine) enum WaitReason {
     GitLock,
     /// The programs of an SQLite database, one of which may be known.
     DatabaseInUse(DatabaseWait, Option<String>),
+    /// The job that writes its patches.
+    Patching,
     /// This earlier large file, or a change that waits for one.
     Later(FileId),
     /// A large file that it leads to, or that belongs to the same git repository.

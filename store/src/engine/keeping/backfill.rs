@@ -187,10 +187,11 @@ impl Engine {
         Ok(old.displaced_by != self.me && !is_here)
     }
 
-    /// Whether an old content is worth fetching.
+    /// Whether an old content is worth fetching. A patched one would come as a whole file, for each cut.
     fn lacks_old(&self, content: ContentId, size: u64) -> Result<bool, Fatal> {
         let history = &self.disk.history;
         Ok(!self.peers().is_empty()
+            && !content.is_tree()
             && history.has_room_for_version(size)
             && !history.has_version(content)
             && self.index.holders_of_content(content, 1)?.is_empty()

@@ -1,6 +1,6 @@
 //! This node's report about the data of each service.
 
-use pickbox_types::service_lag::{ServiceProgress, WriterProgress};
+use pickbox_types::service_lag::{LONG_LAG_MS, PROMISED_LAG_MS, ServiceProgress, WriterProgress};
 
 use super::verdict::LagVerdict;
 use super::{LagView, Lags, ServiceLag};
@@ -21,7 +21,9 @@ impl Lags {
                 service.verdict = LagVerdict::default();
             } else {
                 let lag_ms = writer.map_or(own.lag_ms, |writer| own.behind_ms(writer));
-                own.is_lagging = service.verdict.measure(lag_ms, view.now().ms);
+                let has_promise = service.is_own && view.sends_patches(directory);
+                let limit_ms = if has_promise { PROMISED_LAG_MS } else { LONG_LAG_MS };
+                own.is_lagging = service.verdict.measure(lag_ms, limit_ms, view.now().ms);
             }
             all.push(own);
         }

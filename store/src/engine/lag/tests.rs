@@ -20,6 +20,7 @@ struct Host {
     /// The files that the folder lacks, with the entry of their newest version.
     lacking: BTreeMap<FileId, u64>,
     uncut_since_ms: Option<u64>,
+    sends_patches: bool,
 }
 
 impl LagView for Host {
@@ -58,6 +59,10 @@ impl LagView for Host {
 
     fn cut_status(&self, _: &RelPath) -> Option<CutStatus> {
         None
+    }
+
+    fn sends_patches(&self, _: &RelPath) -> bool {
+        self.sends_patches
     }
 
     fn report_of_writer(&self, _: &RelPath) -> Option<&ServiceProgress> {
@@ -107,6 +112,17 @@ fn the_writer_is_as_far_behind_as_its_oldest_row_or_mark() {
     assert_eq!(report(&mut lags, &host).lag_ms, 2_000);
     host.uncut_since_ms = Some(4_000);
     assert_eq!(report(&mut lags, &host).lag_ms, 5_000);
+}
+
+#[test]
+fn only_a_writer_with_patches_is_held_to_the_promised_loss() {
+    for (sends_patches, ms, is_lagging) in
+        [(true, 14_999, false), (true, 15_000, true), (false, 59_999, false)]
+    {
+        let now = Moment { index: 1, ms };
+        let host = Host { now, uncut_since_ms: Some(0), sends_patches, ..Host::default() };
+        assert_eq!(report(&mut following(&host, true), &host).is_lagging, is_lagging);
+    }
 }
 
 #[test]

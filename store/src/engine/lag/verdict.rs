@@ -1,10 +1,9 @@
 //! Decides whether a lag is a problem. A lag rises and falls with each version of a large file, and the problem must
 //! not come and go with it.
 
-use pickbox_types::service_lag::LONG_LAG_MS;
-
-/// A long lag is over when it falls below this. One that only swings with the versions keeps half of its peak.
-const RECOVERED_MS: u64 = 20_000;
+/// A long lag is over when it falls below this part of its limit. One that only swings with the versions keeps half of its
+/// peak.
+const RECOVERED_DIVISOR: u64 = 3;
 /// A lag that is long again within this time is recurring. It is over only when it has not been long for this time.
 const RECURRING_MS: u64 = 180_000;
 
@@ -20,17 +19,17 @@ pub(super) enum LagVerdict {
 
 impl LagVerdict {
     /// Takes a measurement, and returns whether the lag is a problem.
-    pub(super) fn measure(&mut self, lag_ms: u64, now_ms: u64) -> bool {
+    pub(super) fn measure(&mut self, lag_ms: u64, limit_ms: u64, now_ms: u64) -> bool {
         if let Self::Long(at_ms) | Self::Recovered(at_ms) | Self::Recurring(at_ms) = *self
             && now_ms >= at_ms + RECURRING_MS
         {
             *self = Self::Short;
         }
-        *self = match (*self, lag_ms) {
-            (Self::Short | Self::Long(_), LONG_LAG_MS..) => Self::Long(now_ms),
-            (_, LONG_LAG_MS..) => Self::Recurring(now_ms),
-            (Self::Long(at_ms), ..RECOVERED_MS) => Self::Recovered(at_ms),
-            (same, _) => same,
+        *self = match *self {
+            Self::Short | Self::Long(_) if lag_ms >= limit_ms => Self::Long(now_ms),
+            _ if lag_ms >= limit_ms => Self::Recurring(now_ms),
+            Self::Long(at_ms) if lag_ms < limit_ms / RECOVERED_DIVISOR => Self::Recovered(at_ms),
+            same => same,
         };
         matches!(self, Self::Long(_) | Self::Recurring(_))
     }
@@ -38,6 +37,7 @@ impl LagVerdict {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_types::service_lag::LONG_LAG_MS;
     use proptest::prelude::*;
 
     use super::*;
@@ -46,7 +46,7 @@ mod tests {
     fn changes(lag_at: impl Fn(u64) -> u64) -> Vec<u64> {
         let (mut verdict, mut was_problem) = (LagVerdict::default(), false);
         let differs = |second: &u64| {
-            let is_problem = verdict.measure(lag_at(*second) * 1_000, second * 1_000);
+            let is_problem = verdict.measure(lag_at(*second) * 1_000, LONG_LAG_MS, second * 1_000);
             std::mem::replace(&mut was_problem, is_problem) != is_problem
         };
         (0..2_000).filter(differs).collect()

@@ -57,6 +57,8 @@ pub(in crate::engine) trait LagView {
     /// Since when a directory has changes that no cut has brought into the log.
     fn uncut_since_ms(&self, directory: &RelPath) -> Option<u64>;
     fn cut_status(&self, directory: &RelPath) -> Option<CutStatus>;
+    /// Whether a directory is sent in cuts, and those may have patches.
+    fn sends_patches(&self, directory: &RelPath) -> bool;
     /// The last report of a service's writer, if it is recent.
     fn report_of_writer(&self, directory: &RelPath) -> Option<&ServiceProgress>;
 }

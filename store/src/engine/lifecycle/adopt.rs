@@ -135,7 +135,14 @@ impl Engine {
         row: &Placed,
     ) -> Result<(), Fatal> {
         let alone = Quorum { sets: vec![vec![self.me]] };
-        let ticket = self.offer_to(id, row, Reading::InPlace, (Vec::new(), alone))?;
+        let logged = self.path_of_row(id)?.map_or(Ok(None), |path| self.index.record_at(&path))?;
+        let expected =
+            row.base.as_ref().map(|it| it.view.body.clone()).or(logged.map(|it| it.body));
+        let reading = match expected {
+            Some(Body::File { content, .. }) if content.is_tree() => Reading::Like(content),
+            _ => Reading::InPlace,
+        };
+        let ticket = self.offer_to(id, row, reading, (Vec::new(), alone))?;
         self.lifecycle.reading.extend(ticket);
         Ok(())
     }

@@ -9,6 +9,7 @@ use pickbox_types::moment_scope::is_marker;
 
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::staging::hash_file;
+use crate::contents::staging::hash_file_with;
 use crate::engine::databases::late_writes::parse_kept_wal;
 use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
@@ -17,6 +18,7 @@ use crate::engine::inbound::stage::return_whole;
 use crate::engine::inbound::staged::{content_of_whole, file_of_staged};
 use crate::engine::state::Engine;
 use crate::folder::{Kind, Stat, UNFINISHED_FILE};
+use crate::hasher::Hasher;
 use crate::name::Name;
 use crate::placed::{LocalId, Placed};
 use crate::record::{Body, FileId};
@@ -70,7 +72,7 @@ impl Engine {
             return Ok(());
         }
         let content = match stat.kind {
-            Kind::File => self.hash_staged(name),
+            Kind::File => self.hash_staged(name, hash)?,
             _ => None,
         };
         let is_outgoing = name.as_bytes().windows(5).any(|part| part == b".out.");
@@ -124,9 +126,18 @@ impl Engine {
         Ok(self.disk.staging.unlink(name)?)
     }
 
-    fn hash_staged(&self, name: &Name) -> Option<ContentId> {
-        let file = self.disk.staging.open_read(name).ok()?;
-        hash_file(&file).ok().map(|(content, _)| content)
+    /// The id of a file in staging whose name has the start of one. It is its tree if that is what the name or the log has.
+    fn hash_staged(&self, name: &Name, named: &str) -> Result<Option<ContentId>, Fatal> {
+        let Ok(file) = self.disk.staging.open_read(name) else { return Ok(None) };
+        let Ok((content, size)) = hash_file(&file) else { return Ok(None) };
+        let is_named = |it: ContentId| it.to_string().get(..16) == Some(named);
+        if size <= INLINE_BYTES_MAX || is_named(content) {
+            return Ok(Some(content));
+        }
+        let Ok((tree, _)) = hash_file_with(&file, Hasher::tree()) else { return Ok(None) };
+        let is_tree =
+            is_named(tree) || self.is_content_known(&Body::File { size, content: tree })?;
+        Ok(Some(if is_tree { tree } else { content }))
     }
 
     pub(super) fn recover_quarantine(&mut self) -> Result<(), Fatal> {

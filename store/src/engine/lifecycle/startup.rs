@@ -13,10 +13,10 @@ use pickbox_raft::api::Command;
 use pickbox_raft::core::ids::{Index as LogIndex, Serial};
 use pickbox_raft::core::log::{Payload, Proposal};
 
+use crate::background::Bell;
 use crate::engine::clients::Clients;
 use crate::engine::clock::Clock;
 use crate::engine::cluster::{ClusterState, Metrics, founding_mark};
-use crate::engine::cut_adapter::Bell;
 use crate::engine::cuts::{CutEvent, Cuts, noted_turns};
 use crate::engine::databases::Databases;
 use crate::engine::deletions::Deletions;
@@ -141,7 +141,7 @@ impl Engine {
             writers: crate::engine::writers::Writers::default(),
             lags: crate::engine::lag::Lags::default(),
             cuts: Cuts::default(),
-            cut_bell: Bell::default(),
+            bell: Bell::default(),
             scrubs: Scrubs::default(),
             forgetting: Forgetting::default(),
             order: Order::default(),

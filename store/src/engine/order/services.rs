@@ -44,6 +44,11 @@ impl ServiceWork {
         &self.zones
     }
 
+    /// Whether a path is in a service of another writer whose files no program reads on this node.
+    pub(in crate::engine) fn has_no_readers(&self, path: &RelPath) -> bool {
+        self.without_readers.at(path).is_service()
+    }
+
     /// The zone that a pending row is in.
     pub(in crate::engine) fn zone(&self, id: LocalId) -> Zone {
         self.rows.get(&id).copied().unwrap_or_default()

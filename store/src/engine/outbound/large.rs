@@ -68,6 +68,7 @@ impl Engine {
                 }
                 self.bytes_came(content, &bytes)?;
             }
+            ContentEvent::Patchable(content) => self.patches_came(content)?,
             ContentEvent::FetchFailed { content, reason } => self.fetch_failed(content, reason),
             ContentEvent::VerifiedAfterOutage => self.versions_checked_after_outage(),
             ContentEvent::VerifiedCopies(snapshot) => self.keeping.copies_verified(snapshot),
@@ -91,6 +92,20 @@ impl Engine {
             ContentEvent::Stopped(why) => return Err(Fatal::Worker(why)),
         }
         Ok(())
+    }
+
+    /// The history has the patches of a version. Readers and repairs that wait for it need it as a file.
+    fn patches_came(&mut self, content: ContentId) -> Result<(), Fatal> {
+        self.contents.transfers.fetching.remove(&content);
+        self.contents.transfers.fetch_over(content);
+        let holder = self.index.holders_of_content(content, 1)?.pop();
+        if self.is_wanted_in_staging(content)
+            && let Some(Body::File { size, .. }) =
+                holder.map_or(Ok(None), |it| self.index.record(it))?.map(|it| it.body)
+        {
+            self.fetch_from(content, size, Vec::new());
+        }
+        self.content_came(content)
     }
 
     /// A majority of nodes holds an offered content, as it was read when the file had this `stat`.

@@ -16,6 +16,7 @@ use pickbox_raft::core::log::{Payload, Proposal};
 
 use self::draft::Draft;
 use self::order::Drafted;
+use crate::agreed::level::Level;
 use crate::agreed::payload;
 use crate::engine::clients::explain::PendingItem;
 use crate::engine::clients::pending_restores::RIGHTS_BYTES;
@@ -67,7 +68,9 @@ impl Engine {
         for op in entry.ops {
             draft.push(op, Flight::Forgotten, 0);
         }
-        self.send(draft)
+        // Below that level, an earlier time could turn the time of the past back.
+        let paused_ms = entry.wall_ms.filter(|_| self.index.level() >= Level::DEFAULTS);
+        self.send_at(draft, paused_ms.unwrap_or_else(|| self.wall_now_ms()))
     }
 
     fn propose_rows_and_writes(&mut self) -> Result<(), Fatal> {
@@ -307,12 +310,16 @@ impl Engine {
     }
 
     fn send(&mut self, draft: Draft) -> Result<(), Fatal> {
+        self.send_at(draft, self.wall_now_ms())
+    }
+
+    fn send_at(&mut self, draft: Draft, wall_ms: u64) -> Result<(), Fatal> {
         for path in draft.versions() {
             self.outbound.traffic.pace.went(path, self.clock.now_ms);
         }
         let (ops, flights, holders) = draft.into_parts();
         self.outbound.was_cut = matches!(ops.first(), Some(Op::Cut(_)));
-        let change = Change { wall_ms: self.wall_now_ms(), ops };
+        let change = Change { wall_ms, ops };
         let payload = payload::encode(&change, self.index.level()).map_err(|_| Fatal::Encode)?;
         let proposal = Arc::new(Proposal {
             origin: self.me,

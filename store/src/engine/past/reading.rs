@@ -60,6 +60,7 @@ impl Engine {
         query: PastQuery,
     ) -> Result<(), Fatal> {
         let answer = match query {
+            PastQuery::WithTrees(query) => return self.past_request(request, *query),
             PastQuery::Moment(at) => {
                 let clock = OwnClock { node: &self.name, now_ms: self.wall_now_ms() };
                 self.index.moment(&at, clock)?.map(PastAnswer::Moment).map_err(FileRefusal::Past)

@@ -433,6 +433,7 @@ impl Explanation {
                 Self::new(Reason::EditFirst, "is waiting for a git command that is rewriting it")
             }
             Some(WaitReason::DatabaseInUse(why, user)) => Self::of_database(why, user.as_deref()),
+            Some(WaitReason::Patching) => Self::new(Reason::Placing, "is being patched"),
             Some(WaitReason::RemovalsFirst) => Self::new(
                 Reason::Placing,
                 "is waiting until the files that were deleted from it are removed",

@@ -213,7 +213,7 @@ impl Engine {
             self.pending.quarantine(id);
             return Ok(());
         }
-        if self.inbound.database_writes.writes_to(&seen.stat) {
+        if self.inbound.writes_to(&seen.stat) {
             return self.await_look(id, row, self.clock.now_ms + LOOK_MS);
         }
 

@@ -108,16 +108,23 @@ impl Engine {
             Decision::Propose(parts) if parts.place == Part::Change => ("moved", false),
             _ => ("attributes", false),
         };
+        let is_in_place = matches!(decision, Decision::Propose(parts) if parts.content == Part::Change && parts.place != Part::Change);
+        let is_half_patched =
+            if is_in_place { self.is_half_patched(id, row)? } else { Some(false) };
+        let is_users = is_half_patched == Some(false);
         // Without the right to place, the file would stay and be kept again with each edit.
         if !self.may(Activity::Place)
-            || has_bytes && self.is_busy_database((id, row), &fence)?
-            || !self.set_aside_row((id, row), what, has_bytes)?
+            || is_half_patched.is_none()
+            || is_users && has_bytes && self.is_busy_database((id, row), &fence)?
+            || is_users && !self.set_aside_row((id, row), what, has_bytes)?
         {
             self.await_look(id, row, self.clock.now_ms + LOOK_MS)?;
             return Ok(true);
         }
         self.writers.busy_databases.remove(&id);
-        self.report_set_aside(&fence);
+        if is_users {
+            self.report_set_aside(&fence);
+        }
         self.pending.forget_deletion(id);
         let Some(view) = actual else { return self.set_row(id, None).map(|()| true) };
         let file = row.base.as_ref().map_or(never_logged(id), |base| base.id);

@@ -12,7 +12,7 @@ use pickbox_store::record::Body;
 
 use super::draws::Drawer;
 use super::{HeldLock, OpenRequest};
-use crate::folder_sim::disk::bodies;
+use crate::folder_sim::disk::{bodies, plain, plain_body};
 use crate::folder_sim::judge::is_within;
 use crate::folder_sim::people::{Presence, lock};
 use crate::folder_sim::replicated_log::{content_of, length_at};
@@ -267,8 +267,11 @@ impl World {
         require(length_at(at) >= open.length, || format!("the log had {} entries", open.length))?;
         self.report.tally.note("judged: a read");
         let tree = self.log.tree(length_at(at)).iter().filter(|(path, _)| is_meant(path));
-        let agreed: BTreeMap<_, _> = tree.map(|(path, (_, body))| (path.clone(), body)).collect();
-        require(*found == agreed, || format!("the log has {agreed:?}"))
+        let agreed: BTreeMap<_, _> =
+            tree.map(|(path, (_, body))| (path.clone(), body.clone())).collect();
+        let found: BTreeMap<_, _> =
+            found.iter().map(|(path, body)| (path.clone(), plain_body(body))).collect();
+        require(found == agreed, || format!("the log has {agreed:?}"))
     }
 
     /// Without the exact past, the log has no record of renames: a path means the file that has it now.
@@ -284,8 +287,8 @@ impl World {
                 .any(|length| self.log.tree(length).get(path).is_some_and(|(it, _)| it == id))
         };
         let mut may_be = then.values().filter(|_| !self.conditions.is_upgraded);
-        let renamed =
-            may_be.find(|(id, body)| content_of(body) == piece.content && is_there_since(id));
+        let renamed = may_be
+            .find(|(id, body)| content_of(body) == piece.content.map(plain) && is_there_since(id));
         let content = renamed.or(then.get(path)).and_then(|(_, body)| content_of(body));
         self.judge_piece(piece, content)
     }
@@ -294,14 +297,16 @@ impl World {
         self.report.tally.note("judged: a read");
         let is_whole = u64::try_from(piece.data.len()) == Ok(piece.size);
         let is_right = !is_whole || content.is_none_or(|it| it == ContentId::of(&piece.data));
-        require(piece.content == content && is_right, || format!("the log has {content:?}"))
+        require(piece.content.map(plain) == content && is_right, || {
+            format!("the log has {content:?}")
+        })
     }
 
     fn judge_past_tree(&mut self, length: usize, page: &TreePage) -> Result<(), String> {
         self.report.tally.note("judged: a past tree");
         let entries = page.entries.iter().filter(|(path, _)| !path.is_root());
         let found: BTreeMap<_, _> =
-            entries.map(|(path, it)| (path.to_string(), (it.id, it.body.clone()))).collect();
+            entries.map(|(path, it)| (path.to_string(), (it.id, plain_body(&it.body)))).collect();
         let tree = self.log.tree(length);
         let mut paths: Vec<_> = found.keys().collect();
         if page.next.is_none() {

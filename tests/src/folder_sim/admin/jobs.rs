@@ -220,7 +220,7 @@ impl Session<'_> {
                 _ => return Err(Ended::GaveUp),
             }
         }
-        require(ContentId::of(&data) == content, || {
+        require(content.alike(&data) == content, || {
             format!("{content} is exported with other bytes")
         })?;
         Ok(data)

@@ -99,6 +99,8 @@ requests! {
         Drawn(Snapshots, 1, |it| Some(it.past_changes()));
     Query::File(FileQuery::Past(PastQuery::Content { .. })), "past content" =>
         Drawn(Snapshots, 2, |it| it.past_content());
+    Query::File(FileQuery::Past(PastQuery::WithTrees(_))), "with trees" =>
+        NotDrawn("the engine answers the query within it, and only the way to the client differs");
     Query::File(FileQuery::Past(PastQuery::NotedChanges(..))), "noted changes" =>
         Drawn(Snapshots, 1, |it| Some(it.noted_changes()));
     Query::File(FileQuery::Past(PastQuery::IsForgotten(_))), "is forgotten" =>

@@ -1,16 +1,17 @@
 //! Stands in for the content worker: it ends offers and brings contents, each in one step.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use pickbox_raft::core::ids::Index;
 use pickbox_store::content_id::{ContentId, INLINE_BYTES_MAX};
 use pickbox_store::contents::history::HistoryObject;
 use pickbox_store::contents::staging::staged_name;
 use pickbox_store::contents::{
-    ContentCommand, ContentEvent, CutCopy, FetchForm, OfferRequest, OfferedFile,
+    ContentCommand, ContentEvent, CutCopy, FetchForm, OfferRequest, OfferedFile, Reading,
 };
 use pickbox_store::engine::Event;
 use pickbox_store::folder::{FolderError, NewFile, Properties, Stat};
+use pickbox_store::name::RelPath;
 use pickbox_store::scrub::{ScrubKind, ScrubReport};
 use pickbox_store::time::Time;
 use pickbox_store::xattr::Xattrs;
@@ -21,8 +22,10 @@ use crate::folder_sim::people::lock;
 /// What the engine has asked of the worker.
 #[derive(Debug, Default)]
 pub(super) struct Worker {
-    offers: VecDeque<OfferRequest>,
-    wanted: VecDeque<(ContentId, FetchForm)>,
+    pub(super) offers: VecDeque<OfferRequest>,
+    pub(super) wanted: VecDeque<(ContentId, FetchForm)>,
+    /// The file for which each patched version is wanted, and its content here.
+    pub(super) hints: BTreeMap<ContentId, (RelPath, Option<ContentId>)>,
     scrub: Option<ScrubKind>,
     /// When the power cut was noticed whose old versions have to be read.
     cut: Option<Time>,
@@ -41,6 +44,9 @@ impl Worker {
                 self.wanted.push_back((content, form));
             }
             ContentCommand::Release(content) => self.wanted.retain(|(it, _)| *it != content),
+            ContentCommand::PatchHint(version, path, basis) => {
+                self.hints.insert(version, (path, basis));
+            }
             ContentCommand::Scrub(kind) => self.scrub = Some(kind),
             ContentCommand::VerifyAfterOutage(noticed) => self.cut = Some(noticed),
             ContentCommand::VerifyCopies(snapshot) => self.copies = Some(snapshot),
@@ -69,7 +75,8 @@ impl Host {
             self.give(now_us, Event::Content(ContentEvent::Changed(offer.ticket)))?;
             return Ok(None);
         };
-        let (content, size) = (ContentId::of(&bytes), stat.size);
+        let like = if let Reading::Like(id) = offer.reading { id } else { ContentId::of(b"") };
+        let (content, size) = (like.alike(&bytes), stat.size);
         if let (OfferedFile::Draft(name), Some(own)) = (&offer.file, staged_name(content)) {
             let (from, to) = (format!("state/staging/{name}"), format!("state/staging/{own}"));
             self.fs.rename(&from, &to).map_err(|errno| format!("{from}: {errno}"))?;
@@ -80,7 +87,10 @@ impl Host {
         Ok(Some(bytes))
     }
 
-    fn read_offered(&self, offer: &OfferRequest) -> Result<(Stat, Option<Vec<u8>>), FolderError> {
+    pub(super) fn read_offered(
+        &self,
+        offer: &OfferRequest,
+    ) -> Result<(Stat, Option<Vec<u8>>), FolderError> {
         match &offer.file {
             OfferedFile::Live(path) | OfferedFile::Cut { path, copy: None } => {
                 let (parent, name) =
@@ -149,9 +159,9 @@ impl Host {
     pub(in crate::folder_sim) fn fetched(
         &mut self,
         now_us: u64,
+        content: ContentId,
         bytes: &[u8],
     ) -> Result<(), String> {
-        let content = ContentId::of(bytes);
         if let Some(up) = &mut self.up {
             let takes_bytes = up.worker.wanted.contains(&(content, FetchForm::StagedOrBytes));
             up.worker.wanted.retain(|(wanted, _)| *wanted != content);

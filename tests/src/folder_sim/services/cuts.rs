@@ -3,6 +3,7 @@
 //! The service then also runs a `workload`, whose files fit together only at one moment. Its `timeline` has each state of
 //! the directory, and the `judge` compares the log, each flush, each start and each restore with that.
 
+pub(super) mod database;
 mod deeds;
 mod faults;
 mod judge;
@@ -21,5 +22,5 @@ pub(in crate::folder_sim) use self::workload::Workload;
 pub(super) fn kinds() -> impl Iterator<Item = &'static str> {
     let deeds = deeds::DEEDS.into_iter().map(|deed| deed.kind);
     let faults = faults::FAULTS.into_iter().map(|(kind, _)| kind);
-    deeds.chain(faults).chain(judge::KINDS).chain(trials::KINDS)
+    deeds.chain(faults).chain(database::KINDS).chain(judge::KINDS).chain(trials::KINDS)
 }

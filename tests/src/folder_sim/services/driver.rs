@@ -152,7 +152,7 @@ impl Driver {
             Action::Connect => system.connect()?,
             Action::KeepStopped => {}
             Action::Inspect => return Ok(Event::Inspected(None)),
-            Action::ReadRecord => self.listed = system.listed().await?,
+            Action::ReadRecord => self.read_record(node).await?,
             Action::Survey => return system.survey(node).await.map(Event::Members),
             Action::Report(token, report) => {
                 system.report(ServiceAction::Report(token, report)).await?;
@@ -202,6 +202,17 @@ impl Driver {
             }
         }
         Ok(Event::Done)
+    }
+
+    async fn read_record(&mut self, node: &str) -> Result<(), CliError> {
+        self.listed = self.system.listed().await?;
+        let is_undeclared = self.listed.as_ref().is_some_and(|it| {
+            it.record.hosts.contains_key(node) && !it.record.without_readers.contains(node)
+        });
+        if self.system.has_no_readers && is_undeclared {
+            self.apply(Effect::Report(ServiceAction::NoReaders(true))).await;
+        }
+        Ok(())
     }
 
     async fn start_guard(&mut self, ttl: Duration) {

@@ -133,8 +133,10 @@ impl Manager {
         }
         if self.threads.is_empty() && now >= self.supervisor_at.max(self.restart_at) {
             let has_cuts = world.features.has(Feature::Cuts);
+            let has_no_readers = world.features.has(Feature::NoReaders);
             let address_until = self.system.address_until.clone();
-            self.system = Rc::new(System { has_cuts, address_until, ..System::default() });
+            self.system =
+                Rc::new(System { has_cuts, has_no_readers, address_until, ..System::default() });
             self.threads.push(Box::pin(supervise(self.system.clone(), self.assignment.clone())));
         }
         Ok(())

@@ -44,6 +44,8 @@ pub(super) struct System {
     pub(super) started: Cell<Option<Rc<Job>>>,
     /// Whether the supervisor pauses its service for cuts.
     pub(super) has_cuts: bool,
+    /// Whether it runs with `--no-readers`.
+    pub(super) has_no_readers: bool,
     pub(super) freezer: Shared<Freezer>,
     pub(super) pause_fault: Cell<Option<PauseFault>>,
     pub(super) defect: Cell<Option<DefectKind>>,

@@ -8,6 +8,7 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 use pickbox_admin::mirror::{FeedRefusal, Response, frame};
 use pickbox_raft::clock;
 use pickbox_raft::core::ids::Index;
+use pickbox_store::checksums::Checksums;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::engine::ports::{Answer, Freshness, Query, Request};
 use pickbox_store::files::{FileAnswer, FileQuery, FileRefusal};
@@ -22,7 +23,8 @@ use pickbox_store::rules::RuleSet;
 pub(super) const PULSE_EVERY: Duration = Duration::from_secs(1);
 /// The longest wait for an answer that the engine has at hand.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
-/// The longest wait for a content, which may have to come from another node first.
+/// The longest wait for a content, which may have to come from another node first. A tree waits for the patched
+/// files in it.
 const CONTENT_WAIT: Duration = Duration::from_mins(10);
 
 /// All that the feed can ask.
@@ -51,7 +53,11 @@ pub(super) trait FeedSource: Debug + Send + Sync {
     fn submit(&self, question: Question) -> Receiver<Answer>;
 }
 
-impl FeedSource for Sender<Request> {
+/// The engine. Mirrors know contents only by their SHA-256.
+#[derive(Debug)]
+pub(super) struct EngineSource(pub(super) Sender<Request>, pub(super) Checksums);
+
+impl FeedSource for EngineSource {
     fn submit(&self, question: Question) -> Receiver<Answer> {
         let freshness = if let Question::Newest(it) = question { it } else { Freshness::Local };
         let changes = |after| Query::File(FileQuery::Changes { below: RelPath::root(), after });
@@ -59,7 +65,10 @@ impl FeedSource for Sender<Request> {
         let query = match question {
             Question::Newest(_) => changes(None),
             Question::Watch(at) => changes(Some(at)),
-            Question::Changes(query, scope) => past(PastQuery::NotedChanges(query, scope)),
+            Question::Changes(query, scope) => {
+                // A mirror needs only their paths. It gets the contents from trees.
+                past(PastQuery::WithTrees(Box::new(PastQuery::NotedChanges(query, scope))))
+            }
             Question::Tree(query) => past(PastQuery::Tree(query)),
             Question::SignOff(name) => Query::Mirrors(MirrorQuery::SignOff(name)),
             Question::Rules => Query::Rules,
@@ -71,7 +80,9 @@ impl FeedSource for Sender<Request> {
         let (sender, answer) = bounded(1);
         let reply = Box::new(move |answer| drop(sender.try_send(answer)));
         // A request that the engine does not take is dropped, which closes the channel.
-        drop(self.send_timeout(Request { query, freshness, reply }, PULSE_EVERY));
+        drop(
+            self.0.send_timeout(self.1.translate(Request { query, freshness, reply }), PULSE_EVERY),
+        );
         answer
     }
 }
@@ -113,7 +124,7 @@ pub(super) fn answer_to(
     question: Question,
     mut beat: impl FnMut() -> Result<(), FeedRefusal>,
 ) -> Result<Answer, FeedRefusal> {
-    let is_content = matches!(question, Question::Piece { .. });
+    let is_content = matches!(question, Question::Piece { .. } | Question::Tree(_));
     let until = clock::now() + if is_content { CONTENT_WAIT } else { ANSWER_WAIT };
     let answer = source.submit(question);
     loop {

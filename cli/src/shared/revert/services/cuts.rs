@@ -1,5 +1,7 @@
 //! The moments of a directory that is replicated in cuts. The history keeps only some of them whole.
 
+use std::time::Duration;
+
 use pickbox_admin::Code;
 use pickbox_admin::node::Freshness;
 use pickbox_client::moment::AtArgument;
@@ -7,7 +9,7 @@ use pickbox_client::services::fetch_services;
 use pickbox_client::{NodeClient, Session};
 use pickbox_host::exit::CliError;
 use pickbox_host::text::output::say;
-use pickbox_host::text::time_text;
+use pickbox_host::text::{duration, time_text};
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{At, ChangeQuery, ChangeScope, Moment};
@@ -94,6 +96,55 @@ impl CutServices {
         ));
         Ok(At::Index(cut.index))
     }
+}
+
+/// Says which writes of a service are lost if its directory returns to the moment that is `meant`. Those before the time that
+/// the user has `asked` for are the ones that were to stay.
+pub(crate) fn say_loss(
+    node: &mut NodeClient,
+    path: &RelPath,
+    asked: &At,
+    meant: &At,
+) -> Result<(), CliError> {
+    let moment = match AtArgument(meant.clone()).resolve(node, Freshness::Local) {
+        Ok(moment) => moment,
+        // The restore itself says what is wrong with it.
+        Err(CliError::Refused { .. }) => return Ok(()),
+        Err(error) => return Err(error),
+    };
+    let now = AtArgument::NOW.resolve(node, Freshness::Local)?;
+    let length = |ms: u64| {
+        duration::text(Duration::from_secs(ms.saturating_sub(moment.wall_ms).div_ceil(1_000)))
+    };
+    if unchanged_until(node, path, moment.index, now)? == now.index {
+        return Ok(());
+    }
+    let unwanted = match *asked {
+        At::Time(wall_ms) if has_changed_by(node, path, moment.index, wall_ms, now)? => {
+            format!(" That includes up to {} before the time that you gave.", length(wall_ms))
+        }
+        _ => String::new(),
+    };
+    say(format_args!(
+        "pickbox: the service would lose what it wrote after {}, which is up to {} of its work.{unwanted}",
+        time_text::local(moment.wall_ms),
+        length(now.wall_ms)
+    ));
+    Ok(())
+}
+
+/// Whether a path may have changed between an entry and a time.
+fn has_changed_by(
+    node: &mut NodeClient,
+    path: &RelPath,
+    index: Index,
+    wall_ms: u64,
+    now: Moment,
+) -> Result<bool, CliError> {
+    let Ok(then) = AtArgument(At::Time(wall_ms)).resolve(node, Freshness::Local) else {
+        return Ok(true);
+    };
+    Ok(unchanged_until(node, path, index, now)? < then.index)
 }
 
 /// The last entry at which a path is known to have been as at `index`.

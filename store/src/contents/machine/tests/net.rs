@@ -502,7 +502,7 @@ impl Net {
                 from,
                 message,
                 payload_bytes: bytes,
-                transit: Transit { wire_bytes: bytes, held: Duration::ZERO },
+                transit: Transit { wire_bytes: bytes, ..Transit::default() },
             },
             &of,
         );

@@ -5,6 +5,7 @@ mod cuts;
 mod databases;
 mod deltas;
 mod faults;
+mod patches;
 mod rig;
 mod scrubs;
 mod snapshots;

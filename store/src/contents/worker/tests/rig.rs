@@ -231,7 +231,7 @@ impl Cluster {
             incarnation: Incarnation::new(self.runs),
             folder: Arc::clone(&folder),
             watched: Arc::new(staging.reopen().unwrap()),
-            staging,
+            staging: Arc::new(staging),
             recovered,
             history: Arc::new(HistoryStore::open(history).unwrap().unlimited()),
             catalog: Box::new(FolderCatalog { folder: place, known: Arc::clone(&self.known) }),

@@ -21,6 +21,7 @@ use crate::time::Time;
 pub(super) struct OutgoingCut {
     pub(super) directory: RelPath,
     token: Index,
+    paused_ms: Option<u64>,
     number: u64,
     /// An offered file has the content [`UNREADABLE`] until it is held.
     steps: Vec<Step<Incoming>>,
@@ -45,6 +46,8 @@ struct CutOffer {
     step: usize,
     /// Of a file that is read in the folder. The content worker misses a write after which the mtime was restored.
     ctime: Option<Time>,
+    /// Whether the offer is a patch, so that the step has the version already.
+    is_patch: bool,
     holders: Vec<NodeId>,
 }
 
@@ -54,6 +57,8 @@ pub(in crate::engine) struct CutEntry {
     pub(in crate::engine) ops: Vec<Op>,
     /// The nodes that the leader checks for a majority.
     pub(in crate::engine) holders: Option<BTreeSet<NodeId>>,
+    /// The time of the pause, if the cut takes effect with this entry.
+    pub(in crate::engine) wall_ms: Option<u64>,
 }
 
 impl OutgoingCut {
@@ -63,7 +68,7 @@ impl OutgoingCut {
         number: u64,
         mut offer: impl FnMut(RelPath, &CutFile) -> Ticket,
     ) -> Self {
-        let SealedCut { directory, token, steps: sealed, companions } = cut;
+        let SealedCut { directory, token, paused_ms, steps: sealed, companions } = cut;
         let (mut offers, mut steps) = (BTreeMap::new(), Vec::with_capacity(sealed.len()));
         for (step, sealed) in sealed.into_iter().enumerate() {
             if let Step::Put { path, content: CutContent::File(file) } = &sealed
@@ -72,11 +77,14 @@ impl OutgoingCut {
                 let ctime = file.copy.is_none().then_some(file.stat.ctime);
                 offers.insert(
                     offer(path.clone(), file),
-                    CutOffer { step, ctime, holders: Vec::new() },
+                    CutOffer { step, ctime, is_patch: file.patched.is_some(), holders: Vec::new() },
                 );
             }
             steps.push(sealed.map(|content| match content {
                 CutContent::Here(new) => new,
+                CutContent::File(CutFile {
+                    patched: Some((content, size)), attributes, ..
+                }) => Incoming { body: Body::File { size, content }, attributes, inline: None },
                 CutContent::File(CutFile { stat: Stat { size, .. }, attributes, .. }) => {
                     let inline = (size == 0).then(Vec::new);
                     let content = inline.as_deref().map_or(UNREADABLE, ContentId::of);
@@ -87,6 +95,7 @@ impl OutgoingCut {
         Self {
             directory,
             token,
+            paused_ms,
             number,
             steps,
             companions,
@@ -140,8 +149,9 @@ impl OutgoingCut {
     pub(super) fn held(&mut self, ticket: Ticket, part: &Part, stat: &Stat) {
         let Some(offer) = self.offers.get_mut(&ticket) else { return };
         let Some(Step::Put { content: new, .. }) = self.steps.get_mut(offer.step) else { return };
+        let sent = Body::File { size: part.size, content: part.content };
         let (body, is_first) =
-            (Body::File { size: part.size, content: part.content }, offer.holders.is_empty());
+            (if offer.is_patch { new.body.clone() } else { sent }, offer.holders.is_empty());
         let is_as_sealed =
             if is_first { offer.ctime.is_none_or(|it| it == stat.ctime) } else { new.body == body };
         if !is_as_sealed {
@@ -196,11 +206,11 @@ impl OutgoingCut {
         let (directory, token, number) = (self.directory.clone(), self.token, self.number);
         let mut ops = vec![Op::Cut(CutPart { directory, token, number, offset, steps, is_last })];
         if !is_last {
-            return CutEntry { ops, holders: None };
+            return CutEntry { ops, holders: None, wall_ms: None };
         }
         self.is_proposed = true;
         ops.extend(self.companions.iter().cloned());
-        CutEntry { ops, holders: self.holders(quorum) }
+        CutEntry { ops, holders: self.holders(quorum), wall_ms: self.paused_ms }
     }
 
     /// The nodes that hold all files. Each file has a majority, but it need not be the same one, and a proposal names

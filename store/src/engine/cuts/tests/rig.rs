@@ -1,6 +1,7 @@
 //! The cuts of the service `app`, with a simulated folder, an index, and no engine.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use pickbox_raft::core::ids::NodeId;
@@ -27,6 +28,7 @@ use crate::name::{Name, RelPath};
 use crate::observation::{Question, WatchRequest};
 use crate::op::{Op, Outcome};
 use crate::owner::OwnerRule;
+use crate::patches::PatchStore;
 use crate::pattern::Pattern;
 use crate::placed::{LocalId, Placed, Seen};
 use crate::reconcile::Base;
@@ -49,6 +51,7 @@ pub(super) struct Host {
     rows: Rows,
     folder: Folder,
     staging: Folder,
+    patches: Arc<PatchStore>,
     now_ms: u64,
     left_out: AllLeftOut,
     open: BTreeSet<RelPath>,
@@ -89,6 +92,9 @@ impl Rig {
             rows: Rows::new(journal, OwnerRule::Own),
             folder: fs.folder("folder").unwrap(),
             staging: fs.folder("staging").unwrap(),
+            patches: Arc::new(
+                PatchStore::open(fs.folder("state").unwrap().root().reopen().unwrap()).unwrap(),
+            ),
             now_ms: 0,
             left_out: AllLeftOut::default(),
             open: BTreeSet::new(),
@@ -292,6 +298,10 @@ impl CutView for Host {
 
     fn folder(&self) -> &Folder {
         &self.folder
+    }
+
+    fn patches(&self) -> &Arc<PatchStore> {
+        &self.patches
     }
 
     fn staging(&self) -> &Dir {

@@ -177,7 +177,7 @@ impl Engine {
     ) -> Result<[Stat; 2], Delay> {
         let dir = self.dir(row.parent)?;
         let before = dir.stat(&row.name)?;
-        if !before.same_inode(&seen.stat) || self.inbound.database_writes.writes_to(&before) {
+        if !before.same_inode(&seen.stat) || self.inbound.writes_to(&before) {
             return Err(Delay::Busy);
         }
         let (owner, mut ids, mut stat) =

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::census::{AccountUse, Census};
 use crate::access_list::{AccessList, Principal};
-use crate::engine::databases::background::Background;
+use crate::background::Background;
 use crate::folder::{AccountUnknown, Accounts, Dir, FolderError};
 use crate::owner::{Account, AccountKind};
 use crate::state_file::{self, Survives};

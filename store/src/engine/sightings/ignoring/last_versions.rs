@@ -104,6 +104,6 @@ impl Engine {
             version.path.split().filter(|_| has_room && !history.has(version.content))?;
         let from = self.disk.folder.dir(&directory).ok()?.open_read(&name).ok()?;
         let to = self.disk.staging.create_anew(&Name::made(STAGED.to_owned())).ok()?;
-        Some(Copying { version, from, to, done: 0, hasher: Hasher::default() })
+        Some(Copying { hasher: Hasher::like(version.content), version, from, to, done: 0 })
     }
 }

@@ -7,6 +7,7 @@ use pickbox_store::folder::simulated::FileSystem;
 use pickbox_store::folder::simulated::user::Open;
 use rustix::io::{Errno, Result};
 
+use super::database::DATA;
 use super::workload::STORE;
 use crate::folder_sim::services::TOP;
 use crate::raft_sim::Random;
@@ -184,7 +185,8 @@ impl Store {
     }
 
     fn entry_of(&mut self, directory: &str) -> Result<String> {
-        let names = self.fs.names(directory)?;
+        let mut names = self.fs.names(directory)?;
+        names.retain(|it| it != DATA);
         let name = names.get(self.random.below(names.len())).ok_or(Errno::NOENT)?;
         Ok(format!("{directory}/{name}"))
     }

@@ -2,7 +2,7 @@
 //! never goes back, and is no older than the last flush.
 //!
 //! The promise also holds between two turns. It lapses only if cuts are turned off for a service that a fault has kept from
-//! being paused since early in its turn. The service has no SQLite database, so it may never fall back to single files.
+//! being paused since early in its turn. The service overwrites more than a database, so it may never fall back to single files.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};

@@ -7,7 +7,8 @@ use pickbox_store::folder::simulated::FileSystem;
 use pickbox_store::record::Body;
 use pickbox_store::time::Time;
 
-use crate::folder_sim::disk::bodies;
+use super::database::{DATABASE, recovered, stays_on_its_host};
+use crate::folder_sim::disk::{bodies, hash};
 use crate::folder_sim::replicated_log::{ReplicatedLog, content_of};
 use crate::folder_sim::services::{TOP, directory};
 
@@ -19,8 +20,10 @@ struct Item {
 }
 
 impl Item {
-    fn new(body: Body, mode: u16, mtime: Time) -> Self {
+    fn new(path: &str, body: Body, mode: u16, mtime: Time) -> Self {
         match body {
+            // Its time may be that of its log.
+            Body::File { .. } if path == DATABASE => Self { body, mode: Some(mode), mtime: None },
             Body::File { .. } => Self { body, mode: Some(mode), mtime: Some(mtime) },
             Body::Directory => Self { body, mode: Some(mode), mtime: None },
             Body::Symlink { .. } => Self { body, mode: None, mtime: None },
@@ -34,9 +37,13 @@ pub(super) struct DirectoryState(BTreeMap<String, Item>);
 
 impl DirectoryState {
     pub(super) fn on_disk(fs: &FileSystem) -> Self {
-        let items = bodies(fs, TOP).into_iter().filter_map(|(path, body)| {
+        let items = bodies(fs, TOP).into_iter().filter_map(|(path, mut body)| {
             let stat = fs.stat(&format!("{TOP}/{path}")).ok()?;
-            Some((path, Item::new(body, stat.mode, stat.mtime)))
+            if path == DATABASE {
+                body = Body::File { size: stat.size, content: hash(&recovered(fs)) };
+            }
+            let item = Item::new(&path, body, stat.mode, stat.mtime);
+            (!stays_on_its_host(&path)).then_some((path, item))
         });
         Self(items.collect())
     }
@@ -45,7 +52,10 @@ impl DirectoryState {
         let prefix = format!("{}/", directory());
         let items = log.newest_tree().iter().filter_map(|(path, (id, body))| {
             let (path, attributes) = (path.strip_prefix(&prefix)?, &log.record(*id)?.attributes);
-            Some((path.to_owned(), Item::new(body.clone(), attributes.mode, attributes.mtime)))
+            Some((
+                path.to_owned(),
+                Item::new(path, body.clone(), attributes.mode, attributes.mtime),
+            ))
         });
         Self(items.collect())
     }

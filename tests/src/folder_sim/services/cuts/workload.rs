@@ -2,8 +2,11 @@
 
 use std::sync::{Arc, Mutex};
 
+use pickbox_store::cuts::WriteAccess;
+use pickbox_store::cuts::open::add_open;
 use pickbox_store::folder::simulated::{Call, FileSystem};
 
+use super::database::Database;
 use super::deeds::{self, BURST, Deed, LAND, SPOIL_UPLOAD, Store};
 use super::judge::CutJudge;
 use super::pauses::Freezer;
@@ -28,6 +31,7 @@ pub(in crate::folder_sim) struct Workload {
     fs: FileSystem,
     random: Random,
     store: Store,
+    database: Option<Database>,
     freezer: Shared<Freezer>,
     timeline: Shared<Timeline>,
     written: Shared<Written>,
@@ -51,6 +55,7 @@ impl Workload {
         let fs = world.hosts[at].fs.clone();
         let workload = Arc::new(Mutex::new(Self {
             store: Store::new(fs.clone(), world.random.next()),
+            database: Database::find(&fs, world.now_us),
             fs,
             random: Random::new(world.random.next()),
             freezer,
@@ -130,6 +135,14 @@ impl Workload {
             if let Some(deed) = deeds::draw(&mut self.random) {
                 self.perform(deed, tally);
             }
+            if self.database.is_some() && self.random.per_mille(500) {
+                self.before_change();
+                if let Some(Ok(kind)) = self.database.as_mut().map(Database::work) {
+                    log::debug!("{kind}");
+                    tally.note(kind);
+                }
+                self.after_change();
+            }
         }
     }
 
@@ -155,7 +168,11 @@ impl Workload {
         let mut timeline = lock(&self.timeline);
         timeline.note(&self.fs);
         lock(&self.written).finished.extend(timeline.present().contents());
-        lock(&self.freezer).open = self.store.open_files();
+        let mut open = self.store.open_files();
+        for ino in self.database.iter().flat_map(Database::open_inodes) {
+            add_open(&mut open, ino, WriteAccess::Writes.into());
+        }
+        lock(&self.freezer).open = open;
     }
 }
 

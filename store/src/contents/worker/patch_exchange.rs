@@ -1,0 +1,544 @@
+//! Gets versions into the store of [patches](crate::patches), and out of it for peers and for the engine.
+//!
+//! The patch of an offer is accepted as soon as its former version is here. For any version that is lacking, the host
+//! *catches up*: it tells a peer what it has of the file, and fetches the patch that the peer makes from that. A round of
+//! this is never given up for a later version, since the next round then has less to bring.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pickbox_raft::core::ids::NodeId;
+
+use super::patch_jobs::{JobDone, Length, PatchJobs};
+use crate::content_id::ContentId;
+use crate::contents::live_file::LiveFile;
+use crate::contents::machine::{Done, Machine, PullFailure, PullKey};
+use crate::contents::message::Message;
+use crate::contents::staging::{hash_file, staged_name};
+use crate::contents::{ContentCommand, ContentEvent, FetchForm};
+use crate::folder::{Dir, File, Folder, FolderError};
+use crate::name::{Name, RelPath};
+use crate::patches::{Header, Hold, PatchError, PatchStore, Scratch, Summary};
+
+/// How long a peer may take to make a patch. It answers in any case, unless it has had to drop its messages.
+const ANSWER_WAIT: Duration = Duration::from_mins(2);
+/// A patch for a peer is kept for so long after its last use.
+const MADE_KEPT: Duration = Duration::from_mins(1);
+/// With so many long jobs waiting, peers have to ask elsewhere.
+const WAITING_MAX: usize = 256;
+/// The paths whose newest version is remembered.
+const PATHS_MAX: usize = 4_096;
+
+/// What the worker has to do for the exchange.
+#[derive(Debug)]
+pub(super) enum PatchEffect {
+    /// Give these to the protocol.
+    Done(Done),
+    Command(ContentCommand),
+    Notify(ContentEvent),
+    /// Send a message, with the bytes that follow it.
+    Send(NodeId, Message, Vec<u8>),
+    /// The store cannot get this version, so look for a whole file.
+    LookElsewhere(ContentId, u64),
+    /// The disk lacks room for about so many bytes.
+    MakeRoom(u64),
+}
+
+/// The patch of a peer's offer.
+#[derive(Debug)]
+struct Arrival {
+    version: ContentId,
+    /// Once it is whole.
+    whole: Option<WholePatch>,
+}
+
+#[derive(Debug)]
+struct WholePatch {
+    header: Header,
+    /// Its own hash and size.
+    content: (ContentId, u64),
+    /// `None` while it is being accepted.
+    file: Option<Scratch>,
+}
+
+/// A version that the engine wants.
+#[derive(Debug)]
+struct Wish {
+    size: u64,
+    is_being_written: bool,
+}
+
+#[derive(Debug)]
+struct CatchUp {
+    path: Option<RelPath>,
+    size: u64,
+    /// Keeps the basis.
+    hold: Option<Hold>,
+    summary: Summary,
+    /// The peers that were asked, the present one last.
+    asked: Vec<NodeId>,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// A job is under way.
+    Working,
+    /// The next peer has to be asked.
+    Open,
+    Asked {
+        until: Duration,
+    },
+    /// This patch.
+    Fetching(ContentId),
+}
+
+/// What is known of the file for which a version is wanted.
+#[derive(Clone, Debug, Default)]
+struct Hint {
+    path: Option<RelPath>,
+    basis: Option<ContentId>,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct PatchExchange {
+    store: Arc<PatchStore>,
+    folder: Arc<Folder>,
+    staging: Arc<Dir>,
+    pub(super) jobs: PatchJobs,
+    arrivals: BTreeMap<PullKey, Arrival>,
+    /// The versions for which this host has answered `Have`, by the hash of their patches.
+    held: BTreeMap<ContentId, Hold>,
+    wishes: BTreeMap<ContentId, Wish>,
+    hints: BTreeMap<ContentId, Hint>,
+    newest: BTreeMap<RelPath, ContentId>,
+    catch_ups: BTreeMap<ContentId, CatchUp>,
+    /// The patches for peers, with the time of their last use.
+    made: BTreeMap<ContentId, (File, Duration)>,
+    /// Whether all patches are being read, and what the last such check has found.
+    pub(super) is_checking: bool,
+    pub(super) checked_bytes: u64,
+    pub(super) found_damaged: Vec<ContentId>,
+    effects: Vec<PatchEffect>,
+}
+
+fn failure(error: PatchError) -> PullFailure {
+    if error.is_no_space() { PullFailure::NoSpace } else { PullFailure::Disk }
+}
+
+impl PatchExchange {
+    pub(super) fn new(store: Arc<PatchStore>, folder: Arc<Folder>, staging: Arc<Dir>) -> Self {
+        Self {
+            store,
+            folder,
+            staging,
+            jobs: PatchJobs::default(),
+            arrivals: BTreeMap::new(),
+            held: BTreeMap::new(),
+            wishes: BTreeMap::new(),
+            hints: BTreeMap::new(),
+            newest: BTreeMap::new(),
+            catch_ups: BTreeMap::new(),
+            made: BTreeMap::new(),
+            is_checking: false,
+            checked_bytes: 0,
+            found_damaged: Vec::new(),
+            effects: Vec::new(),
+        }
+    }
+
+    /// Takes all steps that are possible now. `peers` are the connected ones.
+    pub(super) fn advance(
+        &mut self,
+        machine: &Machine,
+        peers: &[NodeId],
+        now: Duration,
+    ) -> Vec<PatchEffect> {
+        self.arrivals.retain(|key, _| machine.pulled_path(*key).is_some());
+        self.wishes
+            .retain(|version, it| it.is_being_written || machine.local_form(*version).is_some());
+        while let Some(done) = self.jobs.next_result() {
+            self.take_result(done, machine, now);
+        }
+        for key in self.arrivals.keys().copied().collect::<Vec<_>>() {
+            self.advance_arrival(key, machine);
+        }
+        for version in self.wishes.keys().copied().collect::<Vec<_>>() {
+            self.advance_wish(version, machine);
+        }
+        for version in self.catch_ups.keys().copied().collect::<Vec<_>>() {
+            self.advance_catch_up(version, peers, now);
+        }
+        std::mem::take(&mut self.effects)
+    }
+
+    /// Lets go of what is no longer needed, and begins the repair of damaged patches.
+    pub(super) fn keep_up(&mut self, machine: &Machine, now: Duration) {
+        self.held.retain(|patch, _| machine.is_staged(*patch));
+        self.hints.retain(|version, _| self.wishes.contains_key(version));
+        self.made.retain(|_, (_, used)| now < *used + MADE_KEPT);
+        if self.catch_ups.is_empty() {
+            self.repair();
+        }
+    }
+
+    fn repair(&mut self) {
+        for (version, basis) in self.store.damaged() {
+            self.catch_up((version, 0), Hint { path: None, basis });
+        }
+    }
+
+    /// Reads all patches, unless that is under way.
+    pub(super) fn check(&mut self) {
+        let (store, versions) = (self.store.clone(), self.store.versions());
+        if !self.is_checking && !versions.is_empty() {
+            self.is_checking = true;
+            self.jobs.add(Length::Long, move || {
+                let bytes = versions.into_iter().filter_map(|it| store.check(it).ok()).sum();
+                store.check_trees();
+                JobDone::Checked(bytes)
+            });
+        }
+    }
+
+    pub(super) fn hint(&mut self, version: ContentId, path: RelPath, basis: Option<ContentId>) {
+        self.hints.insert(version, Hint { path: Some(path), basis });
+    }
+
+    /// The engine wants a version that is named by a tree.
+    pub(super) fn wish(&mut self, version: ContentId, size: u64) {
+        self.wishes.entry(version).or_insert(Wish { size, is_being_written: false });
+    }
+
+    /// Takes up a message if it is about patches.
+    pub(super) fn take_message(&mut self, from: NodeId, message: &Message, payload: &[u8]) {
+        match *message {
+            Message::Patch { id, version } => {
+                let key = PullKey::Offer { origin: from, id };
+                self.arrivals.entry(key).or_insert(Arrival { version, whole: None });
+            }
+            Message::GetPatch { basis, version } => {
+                self.make(from, Summary { basis, sums: payload.to_vec() }, version);
+            }
+            Message::PatchIs { version, patch } => {
+                let is_awaited = |it: &&mut CatchUp| {
+                    matches!(it.stage, Stage::Asked { .. }) && it.asked.last() == Some(&from)
+                };
+                let Some(catch_up) = self.catch_ups.get_mut(&version).filter(is_awaited) else {
+                    return;
+                };
+                catch_up.stage = patch.map_or(Stage::Open, |(content, _)| Stage::Fetching(content));
+                let form = FetchForm::Staged;
+                let fetch = patch.map(|(content, size)| ContentCommand::Fetch {
+                    content,
+                    size,
+                    from: vec![from],
+                    form,
+                });
+                self.effects.extend(fetch.map(PatchEffect::Command));
+            }
+            _ => {}
+        }
+    }
+
+    /// Requests to a peer may be lost.
+    pub(super) fn reconnected(&mut self, peer: NodeId) {
+        for catch_up in self.catch_ups.values_mut() {
+            if matches!(catch_up.stage, Stage::Asked { .. })
+                && catch_up.asked.pop_if(|it| *it == peer).is_some()
+            {
+                catch_up.stage = Stage::Open;
+            }
+        }
+    }
+
+    /// The path for whose file a patch is being fetched.
+    pub(super) fn path_of(&self, patch: ContentId) -> Option<&RelPath> {
+        self.catch_ups.values().find(|it| it.stage == Stage::Fetching(patch))?.path.as_ref()
+    }
+
+    /// Takes an event for the engine if it is about a patch that this host has asked for. Returns whether it is.
+    pub(super) fn take_event(&mut self, event: &ContentEvent) -> bool {
+        let (ContentEvent::Fetched(patch) | ContentEvent::FetchFailed { content: patch, .. }) =
+            *event
+        else {
+            return false;
+        };
+        let mut all = self.catch_ups.iter_mut();
+        let Some((&version, catch_up)) = all.find(|(_, it)| it.stage == Stage::Fetching(patch))
+        else {
+            return false;
+        };
+        let (store, file) = (self.store.clone(), self.store.scratch(&self.staging));
+        let is_here = matches!(event, ContentEvent::Fetched(_))
+            && staged_name(patch)
+                .is_some_and(|it| file.dir.rename_no_replace(&it, &file.dir, &file.name).is_ok());
+        catch_up.stage = if is_here { Stage::Working } else { Stage::Open };
+        if is_here {
+            self.jobs.add(Length::Long, move || {
+                JobDone::CaughtUp(version, store.accept((&file.dir, &file.name), version))
+            });
+        }
+        self.effects.push(PatchEffect::Command(ContentCommand::Release(patch)));
+        true
+    }
+
+    /// Whether a pull is of a patch.
+    pub(super) fn expects(&self, key: PullKey) -> bool {
+        self.arrivals.contains_key(&key)
+    }
+
+    /// Such a pull has all bytes, in this file of staging.
+    pub(super) fn arrived(&mut self, key: PullKey, name: &Name, content: (ContentId, u64)) -> Done {
+        let file = self.store.scratch(&self.staging);
+        let header = self
+            .staging
+            .rename_no_replace(name, &file.dir, &file.name)
+            .and_then(|()| file.dir.open_read(&file.name));
+        let header = header.map_err(PatchError::from).and_then(|it| Header::read(&it));
+        let (Ok(header), Some(arrival)) = (header, self.arrivals.get_mut(&key)) else {
+            drop(self.staging.unlink(name));
+            return Done::PullFailed { pull: key, reason: PullFailure::Disk };
+        };
+        arrival.whole = Some(WholePatch { header, content, file: Some(file) });
+        Done::Arrived(key)
+    }
+
+    /// A patch that was made for a peer.
+    pub(super) fn open_made(&self, patch: ContentId) -> Option<File> {
+        self.made.get(&patch)?.0.duplicate().ok()
+    }
+
+    /// A peer reads such a patch.
+    pub(super) fn use_made(&mut self, patch: ContentId, now: Duration) {
+        self.made.entry(patch).and_modify(|it| it.1 = now);
+    }
+
+    fn make(&mut self, peer: NodeId, summary: Summary, version: ContentId) {
+        let Some(hold) =
+            self.store.hold(version).filter(|_| self.jobs.waiting_long() < WAITING_MAX)
+        else {
+            return self.effects.push(PatchEffect::Send(
+                peer,
+                Message::PatchIs { version, patch: None },
+                Vec::new(),
+            ));
+        };
+        let (store, scratch) = (self.store.clone(), self.store.scratch(&self.staging));
+        let make = move || {
+            let file = scratch.create()?;
+            store.write_patch((&scratch.dir, &file), &summary, hold.version)?;
+            let (content, size) = hash_file(&file)?;
+            Ok((file, content, size))
+        };
+        self.jobs.add(Length::Long, move || JobDone::Made(peer, version, make()));
+    }
+
+    fn is_arriving(&self, version: ContentId) -> bool {
+        self.arrivals.values().any(|it| it.version == version)
+    }
+
+    fn advance_arrival(&mut self, key: PullKey, machine: &Machine) {
+        let Some(Arrival { version, whole: Some(WholePatch { header, file, .. }) }) =
+            self.arrivals.get_mut(&key)
+        else {
+            return;
+        };
+        let (version, header, store) = (*version, *header, self.store.clone());
+        let lacking = header.former.filter(|it| !store.has(*it) && !store.has(version));
+        match lacking {
+            None => {
+                let Some(file) = file.take() else { return };
+                self.jobs.add(Length::Short, move || {
+                    JobDone::Accepted(key, store.accept((&file.dir, &file.name), version))
+                });
+            }
+            // It is on its way, unless the two wait for each other: a file can return to its former bytes.
+            Some(former) if self.arrivals.range(..key).any(|(_, it)| it.version == former) => {}
+            Some(former) => self.catch_up(
+                (former, header.size),
+                Hint { path: machine.pulled_path(key).cloned(), basis: None },
+            ),
+        }
+    }
+
+    fn advance_wish(&mut self, version: ContentId, machine: &Machine) {
+        let (hold, is_arriving) = (self.store.hold(version), self.is_arriving(version));
+        let Some(wish) = self.wishes.get_mut(&version).filter(|it| !it.is_being_written) else {
+            return;
+        };
+        match hold {
+            Some(_) if machine.local_form(version) == Some(FetchForm::StagedOrPatches) => {
+                self.wishes.remove(&version);
+                self.effects.push(PatchEffect::Done(Done::Passed(version)));
+                self.effects.push(PatchEffect::Notify(ContentEvent::Patchable(version)));
+            }
+            Some(hold) => {
+                wish.is_being_written = true;
+                let (store, scratch) = (self.store.clone(), self.store.scratch(&self.staging));
+                let write = move || {
+                    store.write_version((&scratch.dir, &scratch.create()?), None, hold.version)?;
+                    Ok(scratch)
+                };
+                self.jobs.add(Length::Long, move || JobDone::Written(version, write()));
+            }
+            None if is_arriving => {}
+            None => {
+                let (size, hint) = (wish.size, self.hints.get(&version).cloned());
+                self.catch_up((version, size), hint.unwrap_or_default());
+            }
+        }
+    }
+
+    /// Begins to catch up with a version of about this size, unless a round for its file is under way.
+    fn catch_up(&mut self, (version, size): (ContentId, u64), Hint { path, basis }: Hint) {
+        if self.catch_ups.contains_key(&version)
+            || path.is_some() && self.catch_ups.values().any(|it| it.path == path)
+        {
+            return;
+        }
+        let newest = path.as_ref().and_then(|it| self.newest.get(it)).copied();
+        let known = newest.into_iter().chain(basis).find_map(|it| self.store.hold(it));
+        let (store, folder, own) = (self.store.clone(), self.folder.clone(), path.clone());
+        let import = move |store: &PatchStore| {
+            let live = LiveFile::open_any(&folder, &own?).ok()?;
+            store.import(live.file(), live.size()).ok()
+        };
+        self.jobs.add(Length::Long, move || {
+            let hold = known.or_else(|| import(&store));
+            let summary =
+                hold.as_ref().and_then(|it| store.summary(it.version, (version, size)).ok());
+            JobDone::Summed(version, hold, summary.unwrap_or_default())
+        });
+        let (summary, asked) = (Summary::default(), Vec::new());
+        self.catch_ups.insert(
+            version,
+            CatchUp { path, size, hold: None, summary, asked, stage: Stage::Working },
+        );
+    }
+
+    fn advance_catch_up(&mut self, version: ContentId, peers: &[NodeId], now: Duration) {
+        let Some(catch_up) = self.catch_ups.get_mut(&version) else { return };
+        match catch_up.stage {
+            Stage::Working | Stage::Fetching(_) => return,
+            Stage::Asked { until }
+                if now < until && catch_up.asked.last().is_some_and(|it| peers.contains(it)) =>
+            {
+                return;
+            }
+            Stage::Open | Stage::Asked { .. } => {}
+        }
+        if self.store.has(version) {
+            return self.end_catch_up(version, Ok(()));
+        }
+        let Some(&peer) = peers.iter().find(|it| !catch_up.asked.contains(it)) else {
+            return self.end_catch_up(version, Err(PatchError::Lacking));
+        };
+        catch_up.asked.push(peer);
+        catch_up.stage = Stage::Asked { until: now + ANSWER_WAIT };
+        let Summary { basis, sums } = catch_up.summary.clone();
+        self.effects.push(PatchEffect::Send(peer, Message::GetPatch { basis, version }, sums));
+    }
+
+    fn end_catch_up(&mut self, version: ContentId, result: Result<(), PatchError>) {
+        let Some(CatchUp { path, size, .. }) = self.catch_ups.remove(&version) else { return };
+        let Err(error) = result else { return self.note_newest(path, version) };
+        log::debug!("event=no_patch version={version} error=\"{error}\"");
+        self.effects.extend(error.is_no_space().then_some(PatchEffect::MakeRoom(size)));
+        let waits =
+            |it: &Arrival| it.whole.as_ref().is_some_and(|it| it.header.former == Some(version));
+        for (pull, _) in self.arrivals.extract_if(.., |_, it| waits(it)) {
+            self.effects.push(PatchEffect::Done(Done::PullFailed { pull, reason: failure(error) }));
+        }
+        if let Some(Wish { size, .. }) = self.wishes.remove(&version) {
+            self.effects.push(PatchEffect::LookElsewhere(version, size));
+        }
+    }
+
+    fn note_newest(&mut self, path: Option<RelPath>, version: ContentId) {
+        if self.newest.len() >= PATHS_MAX {
+            self.newest.clear();
+        }
+        self.newest.extend(path.map(|path| (path, version)));
+    }
+
+    fn take_result(&mut self, done: JobDone, machine: &Machine, now: Duration) {
+        match done {
+            JobDone::Accepted(pull, result) => {
+                let Some(WholePatch { content: (content, size), .. }) =
+                    self.arrivals.remove(&pull).and_then(|it| it.whole)
+                else {
+                    return;
+                };
+                let done = match result {
+                    Ok(hold) => {
+                        self.note_newest(machine.pulled_path(pull).cloned(), hold.version);
+                        self.held.insert(content, hold);
+                        Done::Stored { pull, content, size }
+                    }
+                    Err(error) => Done::PullFailed { pull, reason: failure(error) },
+                };
+                self.effects.push(PatchEffect::Done(done));
+            }
+            JobDone::Summed(version, hold, summary) => {
+                if let Some(catch_up) = self.catch_ups.get_mut(&version) {
+                    (catch_up.hold, catch_up.summary, catch_up.stage) =
+                        (hold, summary, Stage::Open);
+                }
+            }
+            JobDone::CaughtUp(version, Err(PatchError::Damaged)) => {
+                self.catch_ups.entry(version).and_modify(|it| it.stage = Stage::Open);
+            }
+            JobDone::CaughtUp(version, result) => self.end_catch_up(version, result.map(drop)),
+            JobDone::Made(peer, version, result) => {
+                let patch = result.ok().map(|(file, content, size)| {
+                    self.made.insert(content, (file, now));
+                    (content, size)
+                });
+                self.effects.push(PatchEffect::Send(
+                    peer,
+                    Message::PatchIs { version, patch },
+                    Vec::new(),
+                ));
+            }
+            JobDone::Written(version, result) => self.written(version, result, machine),
+            JobDone::Checked(bytes) => {
+                (self.is_checking, self.checked_bytes) = (false, bytes);
+                self.found_damaged = self.store.damaged().into_iter().map(|(it, _)| it).collect();
+                self.repair();
+            }
+        }
+    }
+
+    /// Gives a version that was written as a whole file its name in staging.
+    fn written(
+        &mut self,
+        version: ContentId,
+        result: Result<Scratch, PatchError>,
+        machine: &Machine,
+    ) {
+        let wish = self.wishes.remove(&version).filter(|_| machine.local_form(version).is_some());
+        let (Some(Wish { size, .. }), Some(name)) = (wish, staged_name(version)) else { return };
+        let named = result.and_then(|file| {
+            match file.dir.rename_no_replace(&file.name, &file.dir, &name) {
+                Ok(()) | Err(FolderError::Exists(_)) => Ok(()),
+                Err(error) => Err(error.into()),
+            }
+        });
+        let pull = PullKey::Content(version);
+        match named {
+            Ok(()) => {
+                self.effects.push(PatchEffect::Done(Done::Stored { pull, content: version, size }));
+            }
+            // The store has noted the damage, so a peer is asked next.
+            Err(PatchError::Damaged | PatchError::Lacking) => self.wish(version, size),
+            Err(error) => {
+                self.effects.extend(error.is_no_space().then_some(PatchEffect::MakeRoom(size)));
+                self.effects
+                    .push(PatchEffect::Done(Done::PullFailed { pull, reason: failure(error) }));
+            }
+        }
+    }
+}
