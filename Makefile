@@ -178,12 +178,18 @@ planted: ## put known bugs into a copy, one at a time, and check that the tests 
 	tests/planted/run
 
 ##@ Tests with real daemons
-.PHONY: test-cluster test-names test-snapshot test-nginx test-releases test-upgrade test-former
+.PHONY: test-cluster test-fsx test-names test-snapshot test-nginx test-releases test-upgrade test-former
 
 test-cluster: $(BUILT) ## run the tests with real daemons (T=part-of-a-name HOSTS=netns); with N other than 3, one short test
 	$(TESTED) NODES=$(N) HOSTS=$(HOSTS) \
 	  $(CLUSTER_TESTS) --test-threads=$(JOBS) \
 	  $(or $(T),$(if $(filter-out 3,$(N)),smoke))
+
+test-fsx: $(BUILT) ## run fsx as a service, and compare its file on all hosts after each cut (CUTS=300); builds fsx
+	cargo install --locked --quiet --root $(dir $(BIN))tools fsx@0.3.2
+	printf 'flen = 8388608\n' >$(dir $(BIN))tools/fsx.toml
+	$(TESTED) CUTS=$(or $(CUTS),300) EXERCISER='$(abspath $(dir $(BIN))tools)/bin/fsx -vv -S 1 -f $(abspath $(dir $(BIN))tools)/fsx.toml' \
+	  $(CLUSTER_TESTS) an_exercised_file
 
 test-names: $(BUILT) ## root: stop three hosts with names, permute their addresses and start them; prints the slowest commit (ROUNDS=20)
 	$(TESTED) HOSTS=netns ROUNDS=$(or $(ROUNDS),20) \
@@ -327,7 +333,7 @@ bench-copies: build ## measure copying photos, larger files and a source tree; S
 bench-costly: build ## measure a growing log, a sparse image, many ignore files and renames
 	$(BENCH) costly
 
-bench-cuts: $(if $(PICKBOX),,$(BUILT)) ## measure a service without and with cuts (ONLY=postgres-100,postgres-1000,sqlite-wal,sqlite-journal FS="ext4 xfs" RATE=200); needs root, 9 GB and 16 GB of memory
+bench-cuts: $(if $(PICKBOX),,$(BUILT)) ## measure a service without and with cuts (ONLY=postgres-200,postgres-2000,mariadb,sqlite-wal,sqlite-journal FS="ext4 xfs" RATE=100 MODES=on); needs root, 14 GB and 16 GB of memory
 	PICKBOX=$(PROGRAM) tests/system/bench-cuts
 
 bench-growth: build ## measure the cost of a file while three folders grow (FILES=1000000); needs 20 GB and 10 minutes

@@ -20,6 +20,17 @@ answers() { postgres_answers "$1"; }
 
 start_load() { launch "$1" load "${pgbench[@]}" --no-vacuum --client 2 --time 86400 ${RATE:+--rate "$RATE"}; }
 
+# A checkpoint, a quiet minute and a kept cut.
+interlude() {
+  sql "$1" CHECKPOINT >/dev/null
+  echo 1 >"$cgroup/$1/load/cgroup.kill"
+  sleep 60
+  on "$1" bash -c 'exec 3<>/dev/tcp/127.0.0.1/9001 && echo SNAPSHOT KEEP-CUTS >&3 && head -n 1 <&3' | grep -q ^OK
+  : >"$work/$1.load.log"
+  rmdir "$cgroup/$1/load"
+  start_load "$1"
+}
+
 commits() { sql "$1" 'SELECT count(*) FROM pgbench_history'; }
 
 is_sound() {

@@ -7,6 +7,7 @@ mod jobs;
 mod late_writes;
 mod older_promises;
 mod orders;
+mod patches;
 mod pausing;
 pub(crate) mod pinned;
 mod restoring;
