@@ -72,14 +72,13 @@ impl Site {
         fs::read(self.cluster.root().join(to).join("table")).unwrap()
     }
 
-    /// The files of a node's patches, the smallest first.
+    /// The files of a node's patches.
     fn patches(&self, node: usize) -> Vec<PathBuf> {
-        let top = self.cluster.folder(node).parent().unwrap().display();
-        let name = self.cluster.folder(node).file_name().unwrap().display();
-        let search = format!(
-            "find {top}/.pickbox-*{name}/ -path '*/patches/*' -printf '%s %p\\n' | sort -n | cut -d' ' -f2"
-        );
-        finish(start(&self.cluster, node, &search), 0, "").lines().map(PathBuf::from).collect()
+        let state = self.cluster.status(node).unwrap().state_dir.unwrap();
+        let search = format!("find {state} -path '*/patches/*' -type f");
+        let found = finish(start(&self.cluster, node, &search), 0, "");
+        assert!(!found.is_empty(), "{search}");
+        found.lines().map(PathBuf::from).collect()
     }
 
     fn end(self) {
@@ -121,7 +120,8 @@ fn released_requests_and_mirrors_get_the_sha256_of_the_file() {
     mirror.start(&[]);
     let table = site.change();
     let sha256 = ContentId::of(&table).to_string();
-    for (node, line) in [(0, "STAT app/table"), (1, "LIST app"), (2, r#"TREE {"path":"app"}"#)] {
+    let tree = format!("TREE app {} all", site.moment().trim_start_matches('@'));
+    for (node, line) in [(0, "STAT app/table"), (1, "LIST app"), (0, &tree)] {
         let answer = site.cluster.ask(node, line).unwrap();
         assert!(answer.contains(&sha256), "{line}: {answer}");
     }
@@ -190,7 +190,7 @@ fn a_standby_that_was_away_catches_up_and_takes_over() {
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_cut_that_waits_for_an_upload_beyond_the_promise_is_a_problem() {
     let cluster = Cluster::start_with(3, &["--bulk-rate=64K"]);
-    let owner = own(
+    let mut owner = own(
         &cluster,
         0,
         FLAGS,
@@ -199,8 +199,8 @@ fn a_cut_that_waits_for_an_upload_beyond_the_promise_is_a_problem() {
     cluster.await_that("the problem", |it| {
         it.pickbox(0, &["status"]).0.contains(" s behind with sending the changes")
     });
-    fs::remove_file(cluster.path(0, "app/upload")).unwrap();
-    stop(owner);
+    owner.kill().unwrap();
+    owner.wait().unwrap();
 }
 
 /// `EXERCISER` is a command that takes a file, and prints a line for each change. It stands still while its pipe is full.
