@@ -114,7 +114,7 @@ impl World {
             return Ok(None);
         };
         let (writer, mut holders) = (&self.hosts[at], vec![self.hosts[at].id]);
-        let (Ok((stat, Some(patch))), Some(path)) =
+        let (Ok((stat, Some(patch))), Some(place)) =
             (writer.read_offered(&offer), offer.file.path())
         else {
             return Ok(None);
@@ -130,7 +130,7 @@ impl World {
             }
             let kind = match peer.accept(&patch, version) {
                 Err(PatchError::Lacking) => {
-                    peer.catch_up(writer, version, (path, offer.basis)).map(|()| CAUGHT_UP)
+                    peer.catch_up(writer, version, (place, offer.basis)).map(|()| CAUGHT_UP)
                 }
                 other => other.map(|()| ACCEPTED),
             };

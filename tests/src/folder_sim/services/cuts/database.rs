@@ -18,9 +18,9 @@ pub(super) const DATABASE: &str = "store/data/app.db";
 const WAL: &str = "store/data/app.db-wal";
 const CACHE: &str = "store/data/cache";
 const LOCK: &str = "store/data/lock";
-const PAGE_BYTES: u32 = 512;
+const PAGE_BYTES: u16 = 512;
 /// Enough for patches.
-const PAGES: u32 = 140;
+const PAGES: u8 = 140;
 
 const COMMIT: &str = "database: a commit";
 const UNFINISHED: &str = "database: a transaction stays open";
@@ -45,7 +45,7 @@ pub(in crate::folder_sim::services) fn install(fs: &FileSystem) -> Result<()> {
         .try_for_each(|it| fs.make_dir(it))?;
     fs.write(&whole("store/data/.pickboxignore"), b"cache\n")?;
     fs.write(&whole(LOCK), b"in use")?;
-    fs.write(&whole(DATABASE), &example_database(&[1; PAGES as usize]))?;
+    fs.write(&whole(DATABASE), &example_database(&vec![1; PAGES.into()]))?;
     fs.write_back();
     Ok(())
 }
@@ -67,7 +67,7 @@ fn logged_pages(fs: &FileSystem) -> Vec<(usize, Vec<u8>)> {
     let Some(mut scan) = WalHeader::parse(&log).map(WalScan::new) else { return Vec::new() };
     let at = |offset| usize::try_from(offset).unwrap_or_default();
     scan.take(&log[at(scan.offset())..]);
-    let page = |(to, from)| (at(to), log[at(from)..][..PAGE_BYTES as usize].to_vec());
+    let page = |(to, from)| (at(to), log[at(from)..][..usize::from(PAGE_BYTES)].to_vec());
     scan.committed().pages.into_iter().map(page).collect()
 }
 
@@ -83,7 +83,7 @@ pub(super) fn recovered(fs: &FileSystem) -> Vec<u8> {
 fn copy_pages(fs: &FileSystem, most: usize) -> Result<()> {
     let file = fs.open(&whole(DATABASE))?;
     let mut pages = logged_pages(fs).into_iter().take(most);
-    pages.try_for_each(|(offset, page)| file.write_at(&page, offset as u64))
+    pages.try_for_each(|(offset, page)| file.write_at(&page, offset.try_into().unwrap_or(u64::MAX)))
 }
 
 /// The files that the service has open.
@@ -127,9 +127,10 @@ impl Database {
             3 | 4 => self.fs.write(&whole(CACHE), text.as_bytes()).map(|()| CACHED),
             _ => {
                 // The first page has the header.
-                let number = u32::try_from(self.random.between(2, PAGES.into())).unwrap_or(PAGES);
-                let (kind, count) = if choice < 8 { (UNFINISHED, 0) } else { (COMMIT, PAGES) };
-                let page = text.repeat(PAGE_BYTES as usize / text.len());
+                let number = u32::try_from(self.random.between(2, PAGES.into())).unwrap_or(2);
+                let (kind, count) =
+                    if choice < 8 { (UNFINISHED, 0) } else { (COMMIT, PAGES.into()) };
+                let page = text.repeat(usize::from(PAGE_BYTES) / text.len());
                 let frame = connection.frames.frame(number, page.as_bytes(), count);
                 connection.wal.append(&frame).map(|()| kind)
             }
@@ -141,7 +142,7 @@ impl Database {
         copy_pages(&self.fs, usize::MAX)?;
         let [database, wal, lock] = [DATABASE, WAL, LOCK].map(|it| self.fs.open(&whole(it)));
         let salt = [(); 2].map(|()| u32::try_from(self.random.next() >> 32).unwrap_or_default());
-        let (frames, header) = WalWriter::new(PAGE_BYTES, salt);
+        let (frames, header) = WalWriter::new(PAGE_BYTES.into(), salt);
         let connection = Connection { database: database?, wal: wal?, lock: lock?, frames };
         connection.wal.truncate(0)?;
         connection.wal.append(&header)?;
