@@ -50,6 +50,7 @@ use redb::{Database, DatabaseError, Durability, ReadableTable, WriteTransaction}
 
 use crate::agreed::directory_cache::DirectoryCache;
 use crate::agreed::level::Level;
+use crate::alert_board::AlertBoard;
 use crate::digest::Digest;
 use crate::hook_roster::HookRoster;
 use crate::locks::Locks;
@@ -233,6 +234,13 @@ impl Index {
     #[must_use]
     pub fn hook_roster(&self) -> &HookRoster {
         &self.state.hooks
+    }
+
+    /// The board of alerts. There is none below level 11, or while no host has a hook that could use it.
+    #[must_use]
+    pub fn alert_board(&self) -> Option<&AlertBoard> {
+        let is_used = self.state.level >= Level::DEFAULTS && self.state.hooks.has_alerts();
+        is_used.then_some(&self.state.alerts)
     }
 
     /// The records of the services.

@@ -58,6 +58,6 @@ pub use pickbox_types::{
     status, thinning, time, transfers, why, writers, xattr, zones,
 };
 pub use pickbox_types::{
-    alarm, brake, forget, hook_roster, hook_status, mirror_contact, mirror_status, mirrors,
-    problem_kind, service_lag, turnover,
+    alarm, alert_board, brake, forget, hook_roster, hook_status, mirror_contact, mirror_status,
+    mirrors, problem_kind, service_lag, turnover,
 };

@@ -64,6 +64,7 @@ WAIT [N] [all] [timeout SECONDS] [path PATH]  wait until all changes up to index
                           folder, or with all in every member's folder; answers OK N. With PATH, other files do not count
 HOOK SET {json}|CLEAR name  report the state of a hook on this host, or that it was removed
 HOOK FORGET name node       stop expecting a hook on a host
+HOOK ALERTS|SENT {json}     list the latest alerts, or record one
 OPEN path r|w|rw|a [create] [exclusive]  open one version of a file; answers OK handle size version index sha256
 READ handle offset length  answers OK n, a newline, and n raw bytes
 WRITE handle offset length  write the raw bytes that follow the line
@@ -169,6 +170,7 @@ fn render_reply(reply: &Reply, form: Form) -> Result<String, Refusal> {
         (Reply::Scrubbing, _) => {
             Ok("OK running: the result will be in the field `scrub` of STATUS json\n".to_owned())
         }
+        (Reply::Alerts(board), _) => json(board).map(|text| format!("OK {text}\n")),
         (Reply::HookNoted, _) => Ok("OK noted\n".to_owned()),
         (Reply::Resumed(true), _) => Ok("OK resumed\n".to_owned()),
         (Reply::Resumed(false), _) => Ok("OK resumed; it was not paused\n".to_owned()),

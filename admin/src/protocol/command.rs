@@ -86,6 +86,8 @@ impl AdminCommand {
             Self::Ask(Request::SetHook(_), _) => "HOOK SET",
             Self::Ask(Request::ClearHook(_), _) => "HOOK CLEAR",
             Self::Ask(Request::ForgetHook(_), _) => "HOOK FORGET",
+            Self::Ask(Request::Alerts, _) => "HOOK ALERTS",
+            Self::Ask(Request::AlertSent(_), _) => "HOOK SENT",
             Self::Ask(Request::Mirror(MirrorRequest::Token(_)), _) => "MIRROR TOKEN",
             Self::Ask(Request::Mirror(MirrorRequest::Revoke(_)), _) => "MIRROR REVOKE",
             Self::Ask(Request::Held, _) => "HELD",

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use pickbox_types::alert_board::BoardChange;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::files::{FileAnswer, FileQuery, FileRefusal, Index};
 use pickbox_types::hook_status::HOOKS_MAX;
@@ -110,6 +111,10 @@ pub fn of(request: Request) -> Option<EngineRequest> {
         Request::SetHook(status) => (Query::SetHook(status), Box::new(hook_noted)),
         Request::ClearHook(name) => (Query::ClearHook(name), Box::new(hook_noted)),
         Request::ForgetHook(hook) => (Query::ForgetHook(hook), Box::new(hook_forgotten)),
+        Request::Alerts => (Query::Alerts, Box::new(alert_answer)),
+        Request::AlertSent(alert) => {
+            (Query::ChangeAlerts(BoardChange::Sent(alert)), Box::new(alert_answer))
+        }
         Request::Decide(verdict, which) => decision(verdict, which),
         Request::Status
         | Request::Own
@@ -185,6 +190,17 @@ fn hook_forgotten(answer: Answer) -> Result<Reply, Refusal> {
         Answer::NotFound => Err(Refusal::new(
             Code::NotFound,
             "the cluster expects no such hook on that host: `pickbox hook list` shows the hooks",
+        )),
+        other => committed()(other),
+    }
+}
+
+fn alert_answer(answer: Answer) -> Result<Reply, Refusal> {
+    match answer {
+        Answer::Alerts(Some(board)) => Ok(Reply::Alerts(board)),
+        Answer::Alerts(None) => Err(Refusal::new(
+            Code::Unsupported,
+            "the cluster records alerts only after `pickbox finish-upgrade`, and only if a host has a hook with --on-status",
         )),
         other => committed()(other),
     }

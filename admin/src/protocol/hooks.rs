@@ -1,5 +1,6 @@
-//! The request `HOOK`: the reports of the runner of hooks, and giving up a hook that a host has lost.
+//! The request `HOOK`: the reports and alerts of the runner of hooks, and giving up a hook that a host has lost.
 
+use pickbox_types::alert_board::{FACTS_MAX, SentAlert};
 use pickbox_types::hook_roster::HostHook;
 use pickbox_types::hook_status::{HOOK_NAME_BYTES_MAX, HookStatus, HookTrigger, is_hook_name};
 
@@ -34,7 +35,19 @@ pub(super) fn parse(text: &[u8]) -> Result<Request, Refusal> {
             check_name(&name)?;
             Ok(Request::ForgetHook(HostHook { node, name }))
         }
-        _ => Err(bad("usage: HOOK SET {json}, HOOK CLEAR name or HOOK FORGET name node")),
+        b"ALERTS" if rest.is_empty() => Ok(Request::Alerts),
+        b"SENT" => {
+            let alert: SentAlert = serde_json::from_slice(rest)
+                .map_err(|error| bad(format!("the alert is invalid: {error}")))?;
+            check_name(&alert.hook)?;
+            if !alert.is_sound() {
+                return Err(bad(format!("an alert has at most {FACTS_MAX} facts")));
+            }
+            Ok(Request::AlertSent(alert))
+        }
+        _ => Err(bad(
+            "usage: HOOK SET {json}, HOOK CLEAR name, HOOK FORGET name node, HOOK ALERTS or HOOK SENT {json}",
+        )),
     }
 }
 
@@ -68,6 +81,8 @@ mod tests {
             "SET",
             "CLEAR",
             "CLEAR a b",
+            "ALERTS a",
+            r#"SENT {"hook":"-a","is_open":true,"conflicts":0,"facts":[]}"#,
             r#"SET {"name":"a"}"#,
             r#"SET {"name":"-a","path":""}"#,
             r#"SET {"name":"a","path":"../b"}"#,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crossbeam_channel::Sender;
 use mio::{Token, Waker};
+use pickbox_types::alert_board::{AlertBoard, SentAlert};
 use pickbox_types::cuts::PauseAnswer;
 use pickbox_types::cuts::open::PauseReport;
 use pickbox_types::files::{FileAnswer, FileQuery, Transaction};
@@ -143,6 +144,10 @@ pub enum Request {
     ClearHook(String),
     /// `HOOK FORGET`: a host is no longer meant to have a hook.
     ForgetHook(HostHook),
+    /// `HOOK ALERTS`: the latest alert of each hook, as this node knows it.
+    Alerts,
+    /// `HOOK SENT`: a hook of this host has delivered an alert.
+    AlertSent(SentAlert),
     /// Create a mirror token, or revoke a mirror.
     Mirror(MirrorRequest),
 }
@@ -232,6 +237,7 @@ impl Request {
             | Self::Forget(_, ForgetMode::DryRun)
             | Self::Rules(_)
             | Self::Services(_)
+            | Self::Alerts
             | Self::Token(TokenRequest::List) => false,
             Self::Forward(_)
             | Self::Change(_)
@@ -250,6 +256,7 @@ impl Request {
             | Self::SetHook(_)
             | Self::ClearHook(_)
             | Self::ForgetHook(_)
+            | Self::AlertSent(_)
             | Self::Mirror(_)
             | Self::Decide(..) => true,
         }
@@ -338,6 +345,8 @@ pub enum Reply {
     Forgotten(Box<ForgetReport>),
     /// To [`Request::Services`].
     Services(Vec<ListedService>),
+    /// To [`Request::Alerts`].
+    Alerts(AlertBoard),
     /// To [`Request::PauseService`].
     PauseService(PauseAnswer),
     /// To [`Request::Rules`], the oldest first.

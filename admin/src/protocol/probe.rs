@@ -151,6 +151,10 @@ fn say(request: &Request, form: Form) -> String {
             format!("HOOK SET {}", answer::json(status).unwrap_or_default())
         }
         Request::Mirror(request) => request.to_string(),
+        Request::Alerts => "HOOK ALERTS".to_owned(),
+        Request::AlertSent(alert) => {
+            format!("HOOK SENT {}", answer::json(alert).unwrap_or_default())
+        }
         Request::ClearHook(name) => format!("HOOK CLEAR {name}"),
         Request::ForgetHook(hook) => format!("HOOK FORGET {} {}", hook.name, hook.node),
         Request::Forget(path, mode) => {

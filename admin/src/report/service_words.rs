@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use pickbox_types::cuts::{CutMode, CutTrouble};
 use pickbox_types::kept_cuts::PinnedCut;
-use pickbox_types::services::{HostTrouble, MoveFailure, ServiceState, Turn, TurnEnd};
+use pickbox_types::services::{HostTrouble, MoveFailure, ServiceState, Takeover, Turn, TurnEnd};
 use pickbox_types::writers::WriterStatus;
 
 /// The state of the service in a directory; a dash if it has none.
@@ -89,9 +89,51 @@ pub fn turn_words(turn: &Turn) -> String {
         TurnEnd::Failed(0) => "exited just after its start".to_owned(),
         TurnEnd::Failed(code) => format!("failed with exit code {code}"),
         TurnEnd::FailedToStart(code) => format!("failed to start, with exit code {code}"),
-        TurnEnd::Lost => "lost its lock".to_owned(),
+        TurnEnd::Lost => "ended because the host or its supervisor stopped answering".to_owned(),
     });
     crashes.into_iter().chain(end).collect::<Vec<_>>().join(" and ")
+}
+
+/// A takeover in a few words.
+#[must_use]
+pub fn takeover_headline(service: &str, takeover: &Takeover) -> String {
+    format!("{service} moved from {} to {}", takeover.from.node, takeover.to.node)
+}
+
+/// A takeover in three sentences: what happened, why, and what is missing. `time` writes a moment.
+#[must_use]
+pub fn takeover_words(
+    service: &str,
+    takeover: &Takeover,
+    time: impl Fn(u64) -> String,
+) -> [String; 3] {
+    let Takeover { from, to, ailment, cut_ms } = takeover;
+    let (former, present) = (&from.node, &to.node);
+    let cause = match (from.end, ailment) {
+        (Some(TurnEnd::Lost), _) => format!(
+            "{former} stopped answering: the host, its network, its daemon or its supervisor failed"
+        ),
+        (_, Some(text)) => format!("{former} gave the service up, and reported: \"{text}\""),
+        _ => format!("on {former} it {}", turn_words(from)),
+    };
+    let survived = match (from.cuts, cut_ms) {
+        (CutMode::On, Some(ms)) => format!("the data of the cut of {}", time(*ms)),
+        (CutMode::On, None) => format!("the data of the last cut from {former}"),
+        _ => format!("the files as far as {former} had sent them"),
+    };
+    let data = if from.is_sent {
+        format!("No writes are missing: {former} had sent all of them.")
+    } else {
+        format!(
+            "{present} has {survived}, and lacks any later writes. {former} sets those aside when it is back, in \
+             discarded/writer in its work directory; `pickbox status` then shows the path."
+        )
+    };
+    let event = format!(
+        "{present} took over the service {service} from {former} at {}.",
+        time(to.began_ms)
+    );
+    [event, format!("Cause: {cause}."), data]
 }
 
 /// What is wrong with a service on a host.

@@ -37,6 +37,7 @@ impl Request {
             | Self::IgnoredFiles(_)
             | Self::Rules(_)
             | Self::Services(_)
+            | Self::Alerts
             | Self::Why(_) => Need::Read,
             // Listing join tokens too: who may join, and for how long, concerns only those who decide it.
             Self::Forward(_)
@@ -57,6 +58,7 @@ impl Request {
             | Self::SetHook(_)
             | Self::ClearHook(_)
             | Self::ForgetHook(_)
+            | Self::AlertSent(_)
             | Self::Mirror(_)
             | Self::Decide(..) => Need::Trust,
         }
@@ -235,6 +237,7 @@ mod tests {
         ("IGNORED", "omtr----"),
         (r#"HOOK SET {"name":"a","path":"b"}"#, "omt-----"),
         ("HOOK CLEAR a", "omt-----"),
+        (r#"HOOK SENT {"hook":"a","is_open":true,"conflicts":0,"facts":[]}"#, "omt-----"),
         ("HOOK FORGET a b", "omt-----"),
         ("APPROVE node1-1", "omt-----"),
         ("REJECT all", "omt-----"),

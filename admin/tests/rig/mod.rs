@@ -72,12 +72,16 @@ impl Node for FakeNode {
             | Request::ChangeRules(_)
             | Request::ChangeService(_)
             | Request::ForgetHook(_)
+            | Request::AlertSent(_)
             | Request::PauseService(_)
             | Request::Mirror(_) => {
                 ticket.answer(Ok(Reply::Committed { index: 5 }));
             }
             Request::Flush { .. } => ticket.answer(Ok(Reply::UpTo { index: 7 })),
             Request::Services(_) => ticket.answer(Ok(Reply::Services(Vec::new()))),
+            Request::Alerts => {
+                ticket.answer(Ok(Reply::Alerts(pickbox_types::alert_board::AlertBoard::default())))
+            }
             Request::Rules(_) => ticket.answer(Ok(Reply::Rules(Vec::new()))),
             Request::Forget(..) => ticket.answer(Ok(Reply::Forgotten(Box::default()))),
             Request::SetHook(_) | Request::ClearHook(_) => ticket.answer(Ok(Reply::HookNoted)),

@@ -127,6 +127,9 @@ pub fn run(options: &DaemonOptions, again: &[String]) -> Result<ExitCode, AnyErr
     notifier.ready(&format!("{} serves {}", options.node_id, options.data_dir.display()));
     let failure = wait((&running, &guard), &stops, threads.endings(), &notifier)?;
     notifier.stopping();
+    if failure.is_none() {
+        running.announce_stop();
+    }
     running.stop(threads.endings());
     handle.close();
     threads.join(END);

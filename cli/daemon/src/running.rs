@@ -12,9 +12,10 @@ use pickbox_host::threads::{Ended, ThreadGroup};
 use pickbox_raft::bulk::{BulkError, BulkHandle};
 use pickbox_raft::disk::RealDisk;
 use pickbox_raft::{Parts, api, clock};
+use pickbox_store::alert_board::BoardChange;
 use pickbox_store::checksums::Checksums;
 use pickbox_store::contents::ContentCommand;
-use pickbox_store::engine::ports::{Request, WatchRequest};
+use pickbox_store::engine::ports::{Freshness, Query, Request, WatchRequest};
 use pickbox_store::engine::{Channels, ENGINE_TAG, Engine, Reached, Taken};
 use pickbox_store::syncer;
 use pickbox_watch::{Ask, Watch, WatchError};
@@ -35,6 +36,8 @@ use crate::token_admin::KeyAdmin;
 const REQUESTS_MAX: usize = 1024;
 /// Requests about members that may wait.
 const MEMBER_REQUESTS_MAX: usize = 16;
+/// How long a stop waits until the cluster knows of it.
+const ANNOUNCEMENT: Duration = Duration::from_secs(2);
 /// How long the threads may take to end before the process ends without them.
 pub(super) const END: Duration = Duration::from_secs(5);
 
@@ -49,6 +52,20 @@ pub(super) struct Running {
 }
 
 impl Running {
+    /// Tells the cluster that this daemon stops on purpose, so that its absence causes no alert for a while.
+    pub(super) fn announce_stop(&self) {
+        let (sender, answer) = bounded(1);
+        let request = Request {
+            query: Query::ChangeAlerts(BoardChange::Stopping),
+            freshness: Freshness::Local,
+            reply: Box::new(move |answer| drop(sender.try_send(answer))),
+        };
+        if self.requests.try_send(request).is_ok() {
+            // Without an answer, the others take the stop for a failure.
+            let _ = answer.recv_timeout(ANNOUNCEMENT);
+        }
+    }
+
     /// Ends the parts in order: first no new requests and sightings, then the last checkpoint,
     /// then the log, which hands leadership over.
     pub(super) fn stop(&self, endings: &Receiver<Ended>) {

@@ -39,6 +39,8 @@ pub struct HookDefinition {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     one_at_a_time: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    once_per_cluster: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     null: bool,
     #[serde(default, deserialize_with = "duration_text")]
     quiet_time: Option<String>,
@@ -80,6 +82,7 @@ impl HookDefinition {
             check: job.check.clone(),
             copy_to: job.copy_to.clone(),
             one_at_a_time: job.is_one_at_a_time,
+            once_per_cluster: job.is_once_per_cluster,
             null: job.is_null_separated,
             quiet_time: text(job.quiet_time),
             max_delay: text(job.max_delay),
@@ -141,6 +144,7 @@ impl HookDefinition {
             check: self.check.clone(),
             copy_to: self.copy_to.as_ref().map(|link| link.components().collect()),
             is_one_at_a_time: self.one_at_a_time,
+            is_once_per_cluster: self.once_per_cluster,
             is_null_separated: self.null,
             quiet_time: duration("quiet-time", &self.quiet_time)?,
             max_delay: duration("max-delay", &self.max_delay)?,

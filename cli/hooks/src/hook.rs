@@ -12,6 +12,8 @@ use pickbox_store::name::RelPath;
 const QUIET_TIME: Duration = Duration::from_secs(1);
 /// An election or the restart of a daemon is over sooner, and needs nobody's attention.
 const STATUS_QUIET_TIME: Duration = Duration::from_secs(5);
+/// A short outage of the network is over sooner, and so is the catching up after it.
+const SHARED_QUIET_TIME: Duration = Duration::from_mins(1);
 const MAX_DELAY: Duration = Duration::from_secs(30);
 const TIMEOUT: Duration = Duration::from_mins(5);
 /// The limit of all three settings.
@@ -55,6 +57,8 @@ pub struct HookJob {
     pub copy_to: Option<PathBuf>,
     /// Whether the hosts take turns.
     pub is_one_at_a_time: bool,
+    /// Whether one host sends each alert for all.
+    pub is_once_per_cluster: bool,
     /// Whether the paths on standard input end in a zero byte.
     pub is_null_separated: bool,
     /// The value of `--quiet-time`.
@@ -68,7 +72,11 @@ pub struct HookJob {
 impl HookJob {
     /// How long nothing must change before a run.
     pub(super) fn quiet_time(&self) -> Duration {
-        self.quiet_time.unwrap_or(if self.path.is_some() { QUIET_TIME } else { STATUS_QUIET_TIME })
+        self.quiet_time.unwrap_or(match self.path {
+            Some(_) => QUIET_TIME,
+            None if self.is_once_per_cluster => SHARED_QUIET_TIME,
+            None => STATUS_QUIET_TIME,
+        })
     }
 
     /// How long changes that never pause can put off a run.
@@ -99,6 +107,8 @@ impl HookJob {
             "The command to run is missing. Put it at the end, after --."
         } else if self.path.is_none() && needs_path {
             "--check, --copy-to, --max-delay, --null and --one-at-a-time need --on PATH, not --on-status."
+        } else if self.path.is_some() && self.is_once_per_cluster {
+            "--once-per-cluster needs --on-status. To run a job on one host after a change, use `pickbox once` in the command."
         } else if self.check.as_ref().is_some_and(|check| check.trim().is_empty()) {
             "--check is empty, so every tree would pass. Pass a command, or leave the flag out."
         } else if self
@@ -150,6 +160,7 @@ impl HookJob {
             check: None,
             copy_to: None,
             is_one_at_a_time: false,
+            is_once_per_cluster: false,
             is_null_separated: false,
             quiet_time: None,
             max_delay: None,
@@ -170,6 +181,7 @@ mod tests {
         for (job, words) in [
             (HookJob { command: Vec::new(), ..job() }, "after --"),
             (HookJob { path: None, is_one_at_a_time: true, ..job() }, "need --on PATH"),
+            (HookJob { is_once_per_cluster: true, ..job() }, "needs --on-status"),
             (HookJob { check: Some(" ".into()), ..job() }, "is empty"),
             (HookJob { copy_to: Some("/".into()), ..job() }, "link to create"),
             (HookJob { quiet_time: Some(Duration::MAX), ..job() }, "7 days"),

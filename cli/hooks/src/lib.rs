@@ -6,8 +6,9 @@
 //! For each hook, a `follower` adds the changes of its path to a `backlog`, which decides when a run is due. The
 //! `worker` then makes an `attempt`: it waits for the folder, copies the tree (`live_link`), checks it, takes its
 //! `turn` and runs the command (`launcher`). The `journal` stores the result and reports it to the daemon.
-//! A hook that cannot be started is reported as `invalid`.
+//! A hook that cannot be started is reported as `invalid`. A hook that follows the status sends `alerts`.
 
+mod alerts;
 mod attempt;
 mod backlog;
 mod changed_paths;
@@ -22,8 +23,6 @@ mod launcher;
 mod link_health;
 pub mod live_link;
 pub mod management;
-mod notices;
-mod notifier;
 pub mod readers;
 pub mod recipients;
 pub mod registry;

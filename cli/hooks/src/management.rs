@@ -309,6 +309,7 @@ pub fn flags_of(definition: &HookDefinition) -> String {
     words.extend(job.copy_to.map(|link| format!("--copy-to {}", shell_path(link))));
     words.extend(job.check.map(|check| format!("--check {}", shell_word(check))));
     words.extend(job.is_one_at_a_time.then(|| "--one-at-a-time".to_owned()));
+    words.extend(job.is_once_per_cluster.then(|| "--once-per-cluster".to_owned()));
     words.push("--".to_owned());
     words.extend(job.command.iter().map(|word| shell_word(word.as_encoded_bytes())));
     words.join(" ")

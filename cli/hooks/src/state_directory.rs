@@ -9,8 +9,8 @@ use pickbox_host::files::{self, Directory, PRIVATE_DIRECTORY, PRIVATE_FILE, Repl
 use pickbox_store::hook_status::{HookFailure, HookStep};
 use serde::{Deserialize, Serialize};
 
+use crate::alerts::{Reported, StatusSummary};
 use crate::backlog::LogPlace;
-use crate::notices::StatusSummary;
 
 const MEMORY: &str = "state.json";
 const LOG: &str = "log";
@@ -50,6 +50,8 @@ pub struct HookMemory {
     pub(super) turn: Option<u64>,
     /// The state of the cluster that the command was last told.
     pub(super) notified: StatusSummary,
+    /// What the hosts have reported between them, for `--once-per-cluster`.
+    pub(super) reported: Reported,
 }
 
 impl HookMemory {

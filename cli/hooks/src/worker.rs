@@ -17,6 +17,7 @@ use pickbox_store::hook_status::{BROKEN_LINK, HookState, HookStep};
 use pickbox_store::name::RelPath;
 use pickbox_store::owner::AccountMapping;
 
+use crate::alerts;
 use crate::attempt::{HookAttempt, Setback};
 use crate::backlog::HookBatch;
 use crate::follower::PathFollower;
@@ -26,7 +27,6 @@ use crate::journal::{HookJournal, RunRecord};
 use crate::launcher::HookLauncher;
 use crate::link_health::served_tree;
 use crate::live_link::{LiveLink, TreeName};
-use crate::notifier;
 use crate::state_directory::HookStateDirectory;
 use crate::turn::HookTurn;
 
@@ -74,7 +74,7 @@ pub(super) fn work(
         }
         turn.bequeath();
     } else {
-        notifier::notify(&launcher, &mut journal);
+        alerts::send(&launcher, &mut journal);
     }
     if is_final() {
         journal.close_for_good();

@@ -75,6 +75,7 @@ pub(crate) fn run(
         check: arguments.check.clone(),
         copy_to: absolute_link(arguments.copy_to.as_deref())?,
         is_one_at_a_time: false,
+        is_once_per_cluster: false,
         is_null_separated: arguments.null,
         quiet_time: arguments.quiet_time,
         max_delay: arguments.max_delay,

@@ -3,6 +3,7 @@
 //! Locks do not count: the steps describe what has happened on the writer's disk already.
 
 use super::content::check;
+use super::level::Level;
 use super::{Namespace, Stop, refuse};
 use crate::content_id::INLINE_BYTES_MAX;
 use crate::cut_part::CutPart;
@@ -39,6 +40,9 @@ impl Namespace<'_, '_> {
         let outcome = self.atomically(|it| it.take_steps(earlier.iter().chain(steps)))?;
         self.effects.earlier_steps.push((self.op, earlier));
         self.state.services.note_cut(directory, self.context.index);
+        if self.context.level >= Level::DEFAULTS {
+            self.state.services.note_cut_time(directory, self.context.wall_ms);
+        }
         self.keep_due_cut();
         Ok(outcome)
     }

@@ -6,6 +6,7 @@ use super::directory_cache::DirectoryCache;
 use super::level::{self, Level};
 use super::tree::{Ancestry, PathEntry, children, find, is_repository};
 use super::{ChangeContext, Effects, Stop, Touched};
+use crate::alert_board::BoardChange;
 use crate::files::FileRefusal;
 use crate::history_rows::{
     BY_TIME, HistoryFilter, HistoryKey, HistoryRow, PRUNE_ROWS_MAX, Reason, keys_of,
@@ -145,6 +146,7 @@ impl<'a, 't> Namespace<'a, 't> {
             Op::Mirror(change) => Ok(Outcome::Mirrors(self.change_mirrors(change)?)),
             Op::Service(change) => Ok(self.change_service(change)),
             Op::Hooks(change) => Ok(self.change_roster(change)),
+            Op::Alerts(change) => Ok(self.change_alerts(change)),
             Op::Cut(part) => self.cut(part),
             Op::Snapshot(change) => self.change_snapshots(change),
             Op::PruneChanges { before_wall_ms, rows_max } => {
@@ -335,6 +337,14 @@ impl<'a, 't> Namespace<'a, 't> {
         if is_member && self.context.level >= Level::SERVICES {
             let origin = self.origin_node();
             self.state.hooks.apply(change, &origin);
+        }
+        Outcome::Nothing
+    }
+
+    fn change_alerts(&mut self, change: &BoardChange) -> Outcome {
+        if self.context.level >= Level::DEFAULTS {
+            let origin = self.origin_node();
+            self.state.alerts.apply(change, &origin, self.context.index);
         }
         Outcome::Nothing
     }

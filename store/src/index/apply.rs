@@ -103,6 +103,7 @@ impl Index {
         let turnover = Turnover { before: &self.state.members, after: members };
         self.state.services.follow_members(|node| turnover.fate(node));
         self.state.hooks.follow_members(|node| turnover.fate(node));
+        self.state.alerts.follow_members(|node| turnover.fate(node));
         self.state.members = members.clone();
         self.state.sessions.retain(members);
         self.state.epoch = u32::try_from(members.epoch.get()).unwrap_or(u32::MAX);
@@ -115,6 +116,7 @@ impl Index {
             Verdict::Opened => {
                 let name = self.state.sessions.name_of(origin, &self.state.members);
                 self.state.services.note_restart(&name);
+                self.state.alerts.note_restart(&name);
                 self.drop_unfinished_cuts(|turn| turn.node == name)?;
                 return Ok(EntryResult::Opened { node: origin, incarnation });
             }

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::error::IndexError;
 use super::tables::{self, LIVE, STATE};
 use super::{Index, STATE_ROW, state::State};
+use crate::alert_board::BOARD_BYTES_MAX;
 use crate::hook_roster::ROSTER_BYTES_MAX;
 use crate::kept_cuts::KEPT_CUTS_BYTES_MAX;
 use crate::mirrors::MIRRORS_BYTES_MAX;
@@ -28,8 +29,12 @@ pub(crate) const PAGE_FORMAT: u16 = 3;
 /// Length of the magic bytes, the format and the checksum.
 pub(crate) const PAGE_HEAD_BYTES: usize = 10;
 /// Maximum size of a row. The largest is the state row with its locks, rules, snapshots, services, hooks and mirrors.
-pub(crate) const ROW_BYTES_MAX: usize =
-    256 * 1024 + MIRRORS_BYTES_MAX + SERVICES_BYTES_MAX + KEPT_CUTS_BYTES_MAX + ROSTER_BYTES_MAX;
+pub(crate) const ROW_BYTES_MAX: usize = 256 * 1024
+    + MIRRORS_BYTES_MAX
+    + SERVICES_BYTES_MAX
+    + KEPT_CUTS_BYTES_MAX
+    + ROSTER_BYTES_MAX
+    + BOARD_BYTES_MAX;
 /// Upper bound for the size of a [`PageInfo`].
 const PAGE_INFO_BYTES_MAX: usize = 64;
 

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::IndexError;
 use super::tables::{decode, encode};
 use crate::agreed::level::{self, EDITIONS, Level};
+use crate::alert_board::AlertBoard;
 use crate::content_id::ContentId;
 use crate::digest::Digest;
 use crate::hook_roster::HookRoster;
@@ -128,6 +129,9 @@ pub(crate) struct State {
     /// The hooks that each host is meant to have.
     #[serde(skip)]
     pub(crate) hooks: HookRoster,
+    /// The latest alerts.
+    #[serde(skip)]
+    pub(crate) alerts: AlertBoard,
     /// The digest of the steps of unfinished cuts.
     #[serde(skip)]
     pub(crate) cut_digest: Digest,
@@ -161,6 +165,7 @@ impl Default for State {
             mirrors_hash: None,
             services: Services::default(),
             hooks: HookRoster::default(),
+            alerts: AlertBoard::default(),
             cut_digest: Digest::default(),
         }
     }
@@ -205,7 +210,7 @@ impl State {
                 row.extend(encode(&(self.snapshots.cuts(), &self.hooks))?);
             }
             if self.format >= PARTS_FORMAT {
-                row.extend(encode(self.services.details())?);
+                row.extend(encode(&(self.services.details(), &self.alerts))?);
             }
             if self.mirrors_hash.is_some() {
                 row.extend(encode(self.mirrors.as_ref())?);
@@ -239,7 +244,7 @@ impl State {
             }
             if format >= PARTS_FORMAT {
                 let details;
-                (details, rest) =
+                ((details, state.alerts), rest) =
                     postcard::take_from_bytes(rest).map_err(|_| IndexError::Corrupt(WHAT))?;
                 state.services.set_details(details);
             }

@@ -40,6 +40,7 @@ pub(super) fn check_head(head: &State) -> Result<(), ImportError> {
     require(head.sessions.are_sound(&head.members), "the runs")?;
     require(head.services.fits(), "the services")?;
     require(head.hooks.is_sound(), "the hooks")?;
+    require(head.alerts.fits(), "the alerts")?;
     require(head.rules.fits(), "the rules")?;
     require(head.last_forget <= position.index, "the last entry that forgot something")?;
     require(head.snapshots.is_sound(position.index), "the snapshots")?;

@@ -68,6 +68,12 @@ impl HookRoster {
         self.get(node, name).is_some()
     }
 
+    /// Whether any host is meant to have a hook that follows the status.
+    #[must_use]
+    pub fn has_alerts(&self) -> bool {
+        self.0.values().flat_map(BTreeMap::values).any(|it| it.path.is_none())
+    }
+
     /// The hooks of a host, as they are shown if nothing reports them.
     pub fn unreported(&self, node: &str) -> impl Iterator<Item = HookStatus> {
         self.0.get(node).into_iter().flatten().map(|(name, ListedHook { path, .. })| HookStatus {

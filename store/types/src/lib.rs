@@ -31,6 +31,7 @@
 pub mod access_list;
 pub mod advice;
 pub mod alarm;
+pub mod alert_board;
 pub mod block_tree;
 pub mod brake;
 pub mod breaker;

@@ -10,6 +10,7 @@ use std::fmt;
 use pickbox_raft::core::ids::Index;
 use serde::{Deserialize, Serialize};
 
+use crate::alert_board::BoardChange;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::cut_part::CutPart;
 use crate::files::{FileRefusal, Step, Transaction};
@@ -294,6 +295,8 @@ pub enum Op {
     Cut(CutPart),
     /// Changes the roster of hooks.
     Hooks(RosterChange),
+    /// Changes the board of alerts.
+    Alerts(BoardChange),
 }
 
 /// What the origin of an operation knows, and the log cannot find out.
@@ -322,6 +325,7 @@ impl Op {
             Self::Raise(to) => *to,
             Self::Service(change) => change.action.level(),
             Self::Cut(_) | Self::Hooks(_) => Level::SERVICES,
+            Self::Alerts(_) => Level::DEFAULTS,
             Self::Rule(change) => change.level(),
             Self::Snapshot(change) => change.level(),
             Self::Untrack { .. } | Self::Note(Note::MovedIn | Note::Existing(_)) => Level::UNTRACK,

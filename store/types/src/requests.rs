@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use pickbox_raft::core::ids::{Index, NodeId};
 
+use crate::alert_board::{AlertBoard, BoardChange};
 use crate::content_id::ContentId;
 use crate::cuts::PauseAnswer;
 use crate::cuts::open::PauseReport;
@@ -173,6 +174,10 @@ pub enum Query {
     ClearHook(String),
     /// Take a hook of any host out of the roster.
     ForgetHook(HostHook),
+    /// The board of alerts, as this node knows it.
+    Alerts,
+    /// Change that board.
+    ChangeAlerts(BoardChange),
     /// A request about mirrors.
     Mirrors(MirrorQuery),
 }
@@ -294,6 +299,8 @@ pub enum Answer {
     Fenced(crate::writers::Fence),
     /// To [`Query::Services`].
     Services(Vec<ListedService>),
+    /// To [`Query::Alerts`]. `None`, also to a change: the cluster has no board, or needs none.
+    Alerts(Option<AlertBoard>),
     /// To [`Query::ChangeService`]: nothing was changed.
     ServiceRefused(ServiceRefusal),
     /// What a supervisor is to do next.

@@ -6,6 +6,7 @@
 mod change;
 mod parts;
 mod record;
+mod takeover;
 #[cfg(test)]
 mod tests;
 
@@ -23,11 +24,13 @@ use crate::turnover::HostFate;
 pub use self::change::{ServiceAction, ServiceChange, ServiceRefusal, TurnReport};
 pub use self::parts::{
     Ailment, HostCondition, ListedService, NOTICE_BYTES_MAX, Notice, ServiceDetails, ServiceParts,
+    TurnDetails,
 };
 pub use self::record::{
     CutRun, HostTrouble, MoveFailure, ServiceOrder, ServiceRecord, ServiceState, Turn, TurnEnd,
     TurnPhase,
 };
+pub use self::takeover::Takeover;
 
 /// The most services that `pickbox service add` puts into one folder.
 pub const SERVICES_MAX: usize = 100;
@@ -148,6 +151,19 @@ impl Services {
         }
     }
 
+    /// The same from level 11 on, which also keeps the time of the cut.
+    pub fn note_cut_time(&mut self, directory: &RelPath, wall_ms: u64) {
+        let Some(token) = self.at(directory).and_then(|it| Some(it.turns.last()?.token)) else {
+            return;
+        };
+        let details = self.1.entry(directory.clone()).or_default().turn_mut(token);
+        let former = details.last_cut_ms.replace(wall_ms);
+        // Only a longer number needs more room.
+        if former.map(u64::checked_ilog2) != Some(wall_ms.checked_ilog2()) {
+            self.trim();
+        }
+    }
+
     /// The daemon of a node has started.
     pub fn note_restart(&mut self, node: &str) {
         for record in self.0.iter_mut().filter(|it| it.unsent().is_some()) {
@@ -261,6 +277,8 @@ impl Services {
         self.drop_outdated();
         if !self.fits() {
             self.1.values_mut().for_each(|it| it.notices.clear());
+            self.1.values_mut().for_each(|it| it.turns.clear());
+            self.drop_outdated();
             for record in &mut self.0 {
                 record.cut_runs.clear();
                 record.turns.drain(..record.turns.len().saturating_sub(1));

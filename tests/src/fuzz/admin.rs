@@ -81,6 +81,7 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         "TOKEN REVOKE 0123456789abcdef".to_owned(),
         "ROTATE_KEY".to_owned(),
         "WAIT 7 all timeout 5 path a b".to_owned(),
+        "HOOK ALERTS".to_owned(), r#"HOOK SENT {"hook":"a","is_open":true,"conflicts":0,"facts":[7]}"#.to_owned(),
         "HOOK CLEAR a".to_owned(), "HOOK FORGET a node2".to_owned(),
         "AUTH a-secret-of-sixteen".to_owned(),
         "SESSION".to_owned(),

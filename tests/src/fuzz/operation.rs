@@ -83,6 +83,7 @@ fn check(change: &Change) {
             | Op::Rule(_)
             | Op::Service(_)
             | Op::Hooks(_)
+            | Op::Alerts(_)
             | Op::Snapshot(_)
             | Op::Forget(_)
             | Op::PruneChanges { .. }

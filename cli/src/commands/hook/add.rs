@@ -149,6 +149,7 @@ fn job_of(arguments: &AddHook, command: &[OsString]) -> Result<HookJob, CliError
         check: arguments.check.clone(),
         copy_to: absolute_link(arguments.copy_to.as_deref())?,
         is_one_at_a_time: arguments.one_at_a_time,
+        is_once_per_cluster: arguments.once_per_cluster,
         is_null_separated: arguments.null,
         quiet_time: arguments.quiet_time,
         max_delay: arguments.max_delay,

@@ -43,13 +43,19 @@ pub(super) struct AddHook {
     #[argh(option, arg_name = "path")]
     pub(super) on: Option<String>,
 
-    /// run when the verdict of `pickbox status` changes, or a conflict or hold appears; standard input describes it
+    /// run when the verdict of `pickbox status` changes, a problem, conflict or hold appears, or a service is taken
+    /// over; standard input describes it
     #[argh(switch)]
     pub(super) on_status: bool,
 
     /// with --on-status: run for each folder and mirror of this host, also for those that are set up later
     #[argh(switch)]
     pub(super) all_folders: bool,
+
+    /// with --on-status: let one host send each alert for all that have this hook, and stay silent about trouble that
+    /// ends within the quiet time, and about planned work that ends within ten times as long
+    #[argh(switch)]
+    pub(super) once_per_cluster: bool,
 
     /// a shell command that must succeed first; {} stands for the new copy, or else for the path
     #[argh(option, arg_name = "command")]
@@ -63,7 +69,7 @@ pub(super) struct AddHook {
     #[argh(switch)]
     pub(super) one_at_a_time: bool,
 
-    /// run when nothing has changed for this long (default 1s, or 5s with --on-status)
+    /// run when nothing has changed for this long (default 1s, 5s with --on-status, or 1m with --once-per-cluster)
     #[argh(option, arg_name = "duration", from_str_fn(parse))]
     pub(super) quiet_time: Option<Duration>,
 

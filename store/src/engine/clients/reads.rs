@@ -179,6 +179,8 @@ impl Engine {
             | Query::Why(_)
             | Query::SetHook(_)
             | Query::ClearHook(_)
+            | Query::Alerts
+            | Query::ChangeAlerts(_)
             | Query::Cluster => return Ok(()),
         };
         let found = !lines.is_empty();

@@ -72,6 +72,12 @@ impl Engine {
             Query::Why(path) => self.why(request, &path)?,
             Query::SetHook(status) => (request.reply)(self.set_hook(*status)),
             Query::ClearHook(name) => (request.reply)(self.clear_hook(&name)),
+            Query::ChangeAlerts(change) if self.index.alert_board().is_some() => {
+                self.take_write(ApiWrite::new(request, Op::Alerts(change)));
+            }
+            Query::Alerts | Query::ChangeAlerts(_) => {
+                (request.reply)(Answer::Alerts(self.index.alert_board().cloned()));
+            }
             Query::Flush { below, timeout_ms } => self.flush(request, below, timeout_ms),
             Query::Wait { index: Some(index), .. } => self.wait_for(request, index)?,
             Query::Wait { index: None, .. } => {
@@ -102,9 +108,10 @@ impl Engine {
 
     /// Queues a write for the next proposal.
     pub(in crate::engine) fn take_write(&mut self, write: ApiWrite) {
-        // These halts must not cost a running command its lock, nor keep a service from being stopped.
+        // These halts must not cost a running command its lock, nor keep a service from being stopped or an alert
+        // from being recorded.
         let is_mild = |halt| matches!(halt, Halt::Paused | Halt::OnReserve);
-        let is_exempt = (write.keeps_lock() || matches!(write.op, Op::Service(_)))
+        let is_exempt = (write.keeps_lock() || matches!(write.op, Op::Service(_) | Op::Alerts(_)))
             && self.gates().stopping(Activity::Write).all(is_mild);
         if let Some(refusal) = self.halted_answer(Activity::Write).filter(|_| !is_exempt) {
             self.end_write(write, refusal);

@@ -55,6 +55,7 @@ impl ApiWrite {
             Op::Forget(path) => path.as_bytes().len(),
             Op::Rule(change) => change.pattern().as_str().len(),
             Op::Service(change) => change.directory.as_bytes().len() + SERVICE_NAME_BYTES_MAX,
+            Op::Alerts(change) => postcard::to_allocvec(change).map_or(0, |bytes| bytes.len()),
             Op::Hooks(change) => postcard::to_allocvec(change).map_or(0, |bytes| bytes.len()),
             Op::Snapshot(_) => SNAPSHOT_NAME_BYTES_MAX,
             Op::Resolve { .. } | Op::Delete { .. } | Op::Mirror(_) => VERSIONS_BYTES,

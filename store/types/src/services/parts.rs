@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::ServiceRecord;
+use crate::files::Index;
 
 /// The longest text of a notice.
 pub const NOTICE_BYTES_MAX: usize = 1_000;
@@ -100,6 +101,18 @@ impl Ailment {
     }
 }
 
+/// What level 11 has added to a [`Turn`](super::Turn).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TurnDetails {
+    /// The token of the turn.
+    pub token: Index,
+    /// The time of its latest cut, in milliseconds since 1970.
+    pub last_cut_ms: Option<u64>,
+    /// Why the service could not do its job when the turn ended.
+    pub ailment: Option<String>,
+}
+
 /// What level 11 has added to a [`ServiceRecord`]. That is a released type, and cannot grow.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -110,9 +123,17 @@ pub struct ServiceDetails {
     pub notices: BTreeMap<String, Notice>,
     /// The conditions that differ from the default, by node.
     pub conditions: BTreeMap<String, HostCondition>,
+    /// More about some of the recorded turns.
+    #[serde(rename = "turn_details")]
+    pub turns: Vec<TurnDetails>,
 }
 
 impl ServiceDetails {
+    pub(super) fn turn_mut(&mut self, token: Index) -> &mut TurnDetails {
+        let found = self.turns.extract_if(.., |it| it.token == token).next();
+        self.turns.push_mut(found.unwrap_or(TurnDetails { token, ..TurnDetails::default() }))
+    }
+
     /// The condition on a node.
     #[must_use]
     pub fn condition_on(&self, node: &str) -> HostCondition {
@@ -133,7 +154,15 @@ impl ServiceDetails {
 
     /// Drops what the record has outdated. Returns whether anything is left.
     pub(super) fn follow(&mut self, record: &ServiceRecord) -> bool {
-        let runs_on = |node: &String| record.running().is_some_and(|turn| turn.node == *node);
+        let runs_on = |node: &str| record.running().is_some_and(|turn| turn.node == node);
+        let failed = self.ailment().filter(|(node, it)| it.is_failure && !runs_on(node));
+        if let Some((node, Ailment { text, .. })) = failed
+            && let Some(turn) = record.turns.iter().rfind(|it| it.node == node)
+        {
+            let text = text.clone();
+            self.turn_mut(turn.token).ailment = Some(text);
+        }
+        self.turns.retain(|it| record.turns.iter().any(|turn| turn.token == it.token));
         self.notices
             .retain(|node, it| record.hosts.contains_key(node) && it.is_bar != runs_on(node));
         self.conditions.retain(|node, it| {

@@ -3,15 +3,18 @@
 use std::collections::BTreeSet;
 
 use pickbox_store::agreed::level::Level;
+use pickbox_store::alert_board::{BoardChange, SentAlert};
 use pickbox_store::engine::ports::Query;
 use pickbox_store::hook_roster::HostHook;
-use pickbox_store::hook_status::{HookState, HookStatus};
+use pickbox_store::hook_status::{HookState, HookStatus, HookTrigger};
 
 use super::draws::Drawer;
 use crate::folder_sim::features::Feature;
 use crate::folder_sim::world::World;
 
-const NAMES: [&str; 3] = ["cache", "nginx", "tls"];
+/// The hook that follows the status.
+const ALERT: &str = "mail";
+const NAMES: [&str; 3] = [ALERT, "nginx", "tls"];
 /// The hook of a `pickbox run`.
 const TRANSIENT: &str = "run";
 
@@ -39,9 +42,11 @@ impl Drawer<'_> {
         if self.world.log.state().hook_roster().has(&hook.node, &hook.name) {
             self.world.admin.hooks.listed.insert(hook);
         }
+        let (path, is_alert) = (self.path(), name == ALERT);
         Query::SetHook(Box::new(HookStatus {
             name,
-            path: Some(self.path()),
+            trigger: if is_alert { HookTrigger::Status } else { HookTrigger::Changes },
+            path: Some(path).filter(|_| !is_alert),
             state: HookState::Pending,
             done_index: self.world.random.between(0, 1),
             is_transient,
@@ -56,6 +61,15 @@ impl Drawer<'_> {
     pub(super) fn forget_hook(&mut self) -> Query {
         let at = self.world.random.below(self.world.hosts.len());
         Query::ForgetHook(self.give_up_hook(at))
+    }
+
+    pub(super) fn change_alerts(&mut self) -> Query {
+        let facts: BTreeSet<_> = (0..self.world.random.between(0, 3)).collect();
+        Query::ChangeAlerts(if facts.is_empty() {
+            BoardChange::Stopping
+        } else {
+            BoardChange::Sent(SentAlert { hook: ALERT.to_owned(), facts, ..SentAlert::default() })
+        })
     }
 
     fn give_up_hook(&mut self, at: usize) -> HostHook {

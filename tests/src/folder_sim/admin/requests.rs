@@ -110,6 +110,8 @@ requests! {
     Query::SetHook(_), "set hook" => Drawn(Hooks, 20, |it| Some(it.set_hook()));
     Query::ClearHook(_), "clear hook" => Drawn(Hooks, 5, |it| Some(it.clear_hook()));
     Query::ForgetHook(_), "forget hook" => Drawn(Hooks, 4, |it| Some(it.forget_hook()));
+    Query::Alerts, "alerts" => Drawn(Hooks, 1, |_| Some(Query::Alerts));
+    Query::ChangeAlerts(_), "change alerts" => Drawn(Hooks, 3, |it| Some(it.change_alerts()));
     Query::Mirrors(_), "mirrors" => Drawn(Jobs, 4, |it| Some(it.mirrors()));
 }
 

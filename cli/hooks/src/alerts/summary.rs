@@ -1,12 +1,13 @@
-//! Decides when the state of the cluster is worth a run of an `--on-status` hook, and words the message.
+//! The part of the status whose change is news, and the filter for changes that pass quickly.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use pickbox_admin::ClusterVerdict;
 use pickbox_admin::problems::{Problem, ProblemId};
-use pickbox_admin::status::Role;
-use pickbox_admin::{ClusterVerdict, StatusReport};
 use serde::{Deserialize, Serialize};
+
+use super::view::ClusterView;
 
 /// The verdict of `pickbox status`, or that the daemon gives none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,30 +34,25 @@ impl NoticedVerdict {
 /// The facts whose change is news. A new hook takes the cluster to be well, so it reports trouble that exists already.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct StatusSummary {
+pub(crate) struct StatusSummary {
     pub(super) verdict: NoticedVerdict,
-    conflicts: u64,
+    pub(super) conflicts: u64,
     /// The id of each hold, with the name of its node.
-    holds: BTreeSet<(String, String)>,
+    pub(super) holds: BTreeSet<(String, String)>,
     /// The problems other than holds.
-    problems: BTreeSet<ProblemId>,
+    pub(super) problems: BTreeSet<ProblemId>,
+    /// The tokens of the turns that began with a takeover. `None` before the first look: older ones are no news.
+    pub(super) takeovers: Option<BTreeSet<u64>>,
 }
 
 impl StatusSummary {
-    /// The summary after a look at the cluster. `None`: the daemon did not answer. The failure of the hook itself does
-    /// not count, or each try would change the verdict and cause the next.
-    pub(super) fn after(&self, report: Option<&StatusReport>, hook_name: &str) -> Self {
-        let Some(report) = report else {
+    /// The summary after a look at the cluster.
+    pub(super) fn after(&self, view: &ClusterView) -> Self {
+        let Ok(report) = &view.report else {
             return Self { verdict: NoticedVerdict::Unreachable, ..self.clone() };
         };
-        let is_own = |it: &Problem| {
-            let is_here =
-                it.node_id == report.node_id && it.is_mirror == (report.role == Role::Mirror);
-            is_here && it.hook.as_deref() == Some(hook_name)
-        };
-        let listed: Vec<_> =
-            report.reasons.iter().filter(|it| !is_own(it)).map(Problem::id).collect();
-        let verdict = match ClusterVerdict::of(listed.iter().map(|id| id.kind)) {
+        let listed: Vec<_> = report.reasons.iter().map(Problem::id).collect();
+        let verdict = match report.verdict {
             ClusterVerdict::Ok => NoticedVerdict::Ok,
             ClusterVerdict::Degraded => NoticedVerdict::Degraded,
             ClusterVerdict::NoQuorum => NoticedVerdict::NoQuorum,
@@ -73,7 +69,16 @@ impl StatusSummary {
                     .extend(self.holds.iter().filter(|(name, _)| *name == node.node_id).cloned()),
             }
         }
-        Self { verdict, conflicts: report.conflicts, holds, problems }
+        let known = self.takeovers.iter().flatten().copied().filter(|it| view.may_have_turn(*it));
+        let found = view.takeovers().map(|(_, it)| it.to.token.get());
+        let takeovers = Some(known.chain(found).collect());
+        Self { verdict, conflicts: report.conflicts, holds, problems, takeovers }
+    }
+
+    /// Whether it has the takeover with this token, and an earlier summary did not.
+    pub(super) fn is_new_takeover(&self, token: u64, earlier: &Self) -> bool {
+        let has = |summary: &Self| summary.takeovers.as_ref().map(|all| all.contains(&token));
+        (has(self), has(earlier)) == (Some(true), Some(false))
     }
 
     /// The problems that an earlier summary did not have.
@@ -91,6 +96,10 @@ impl StatusSummary {
             ("conflict", self.conflicts > earlier.conflicts),
             ("hold", !self.holds.is_subset(&earlier.holds)),
             ("problem", self.problems_since(earlier).next().is_some()),
+            (
+                "takeover",
+                self.takeovers.iter().flatten().any(|it| self.is_new_takeover(*it, earlier)),
+            ),
         ];
         events.into_iter().filter_map(|(word, is_new)| is_new.then_some(word)).collect()
     }
@@ -100,6 +109,7 @@ impl StatusSummary {
         let events = self.events_since(earlier).into_iter().map(|event| match event {
             "verdict" => format!(" (was {})", earlier.verdict.word().to_uppercase()),
             "problem" if earlier.verdict == NoticedVerdict::Ok => String::new(),
+            "takeover" => String::new(),
             other => format!(", new {other}"),
         });
         format!(
@@ -191,8 +201,8 @@ mod tests {
         let summary = |conflicts, holds: &[&str]| StatusSummary {
             verdict: Ok,
             conflicts,
-            problems: BTreeSet::new(),
             holds: holds.iter().map(|id| ("web1".to_owned(), (*id).to_owned())).collect(),
+            ..StatusSummary::default()
         };
         let before = summary(2, &["a"]);
         assert!(summary(1, &[]).events_since(&before).is_empty());
@@ -201,7 +211,7 @@ mod tests {
             "Pickbox x: OK, new conflict, new hold"
         );
         assert_eq!(
-            before.after(None, "page").subject(&before, "x"),
+            before.after(&ClusterView::silent()).subject(&before, "x"),
             "Pickbox x: UNREACHABLE (was OK)"
         );
     }

@@ -1,0 +1,140 @@
+//! Turns a view of the cluster into facts, and tells planned work from trouble.
+//!
+//! Work counts as planned only if the cluster has a record of it: a daemon that was told to stop, or a service that is
+//! being added.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use pickbox_admin::StatusReport;
+use pickbox_admin::node_report::{NodeReport, Reached};
+use pickbox_admin::problems::{ProblemId, ProblemKind};
+use pickbox_store::alert_board::AlertBoard;
+use pickbox_store::services::{ServiceRecord, ServiceState};
+use pickbox_store::writers::WriterStatus;
+use twox_hash::XxHash3_64;
+
+use super::summary::{NoticedVerdict, StatusSummary};
+use super::view::ClusterView;
+use super::voice::{Reported, Sighting, Urgency};
+
+/// Something that an alert reports.
+pub(super) enum Fact<'a> {
+    Problem(&'a ProblemId),
+    /// The name of a host, and the id of its hold.
+    Hold(&'a (String, String)),
+    Takeover(u64),
+    FailedMove(&'a ServiceRecord),
+    SilentDaemon,
+}
+
+/// Hosts of different versions compare the hashes of these words.
+impl fmt::Display for Fact<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Problem(id) => id.fmt(f),
+            Self::Hold((node, id)) => write!(f, "hold,{node},{id}"),
+            Self::Takeover(token) => write!(f, "takeover,{token}"),
+            Self::FailedMove(record) => write!(f, "move,{}", record.directory),
+            Self::SilentDaemon => f.write_str("silent"),
+        }
+    }
+}
+
+impl Fact<'_> {
+    fn hash(&self) -> u64 {
+        XxHash3_64::oneshot(self.to_string().as_bytes())
+    }
+
+    pub(super) fn is_in(&self, reported: &Reported) -> bool {
+        reported.facts.contains(&self.hash())
+    }
+}
+
+/// What the hook `name` sees. `summary` is that of the view.
+pub(super) fn sighting(
+    (name, reported): (&str, &Reported),
+    (view, summary): (&ClusterView, &StatusSummary),
+    board: Option<&AlertBoard>,
+) -> Sighting {
+    let mut seen =
+        Sighting { verdict: summary.verdict, conflicts: summary.conflicts, ..Sighting::default() };
+    let Ok(report) = &view.report else {
+        // The other hosts know whether this daemon was stopped on purpose, and report it.
+        let urgency = if reported.has_other_hosts { Urgency::Planned } else { Urgency::Trouble };
+        seen.facts = [(Fact::SilentDaemon.hash(), urgency)].into();
+        return seen;
+    };
+    let is_stopped = |node: &str| board.is_some_and(|it| it.is_stopped(node));
+    let problems =
+        summary.problems.iter().map(|id| (Fact::Problem(id), urgency(id, report, is_stopped)));
+    let holds = summary.holds.iter().map(|it| (Fact::Hold(it), Urgency::Trouble));
+    let takeovers = summary.takeovers.iter().flatten().map(|it| Fact::Takeover(*it));
+    let records = view.services.iter().map(|it| &it.record);
+    let moves = records.filter(|it| it.move_failure.is_some()).map(Fact::FailedMove);
+    let events = takeovers.chain(moves).map(|it| (it, Urgency::Event));
+    seen.facts =
+        problems.chain(holds).chain(events).map(|(it, urgency)| (it.hash(), urgency)).collect();
+    seen.is_complete = report.is_live && summary.verdict != NoticedVerdict::NoQuorum;
+    seen.awaits_takeover = seen.is_complete && report.writers.iter().any(awaits_takeover);
+    seen.other_hosts =
+        others(report).filter(|it| may_have(it, name)).map(|it| it.node_id.clone()).collect();
+    seen
+}
+
+/// The summary of the present facts that were reported already.
+pub(super) fn reported_part(summary: &StatusSummary, reported: &Reported) -> StatusSummary {
+    let mut part = StatusSummary {
+        verdict: reported.verdict,
+        conflicts: reported.conflicts,
+        ..summary.clone()
+    };
+    part.problems.retain(|it| Fact::Problem(it).is_in(reported));
+    part.holds.retain(|it| Fact::Hold(it).is_in(reported));
+    part.takeovers.iter_mut().for_each(|all| all.retain(|it| Fact::Takeover(*it).is_in(reported)));
+    part
+}
+
+/// Whether one of these hosts answers and has no problem, so that its hook can speak.
+pub(super) fn has_sound_host(report: &StatusReport, hosts: &BTreeSet<String>) -> bool {
+    let is_sound = |host: &String| {
+        report.reasons.iter().all(|it| it.node_id != *host || it.kind.is_cluster_wide())
+    };
+    hosts.iter().any(is_sound)
+}
+
+fn others(report: &StatusReport) -> impl Iterator<Item = &NodeReport> {
+    report.nodes.iter().filter(|it| it.node_id != report.node_id)
+}
+
+fn may_have(node: &NodeReport, hook: &str) -> bool {
+    node.vitals.as_ref().is_none_or(|it| it.hooks.iter().any(|it| it.name == hook))
+}
+
+fn awaits_takeover(status: &WriterStatus) -> bool {
+    match status.state {
+        Some(ServiceState::Down) => !status.standbys.is_empty(),
+        state => matches!(state, Some(ServiceState::Starting | ServiceState::Moving)),
+    }
+}
+
+fn urgency(id: &ProblemId, report: &StatusReport, is_stopped: impl Fn(&str) -> bool) -> Urgency {
+    use ProblemKind::{DiskFull, NoQuorum, NoStandby, ServiceDown, Unreachable};
+    let halts_host = |kind| matches!(kind, Unreachable | DiskFull);
+    let follows_halt = !halts_host(id.kind)
+        && report.reasons.iter().any(|it| halts_host(it.kind) && it.id().member == id.member);
+    let absent: Vec<_> = others(report).filter(|it| it.reached != Reached::Yes).collect();
+    let is_absence_planned = !absent.is_empty() && absent.iter().all(|it| is_stopped(&it.node_id));
+    let service = report.writers.iter().find(|it| Some(&it.directory) == id.directory.as_ref());
+    let record = service.and_then(|it| it.service.as_ref());
+    let is_planned = match id.kind {
+        _ if follows_halt => return Urgency::Consequence,
+        Unreachable => id.member.as_deref().is_some_and(is_stopped),
+        NoQuorum => is_absence_planned,
+        // The admin has not added the service on a second host yet.
+        NoStandby => is_absence_planned || record.is_some_and(|it| it.hosts.len() == 1),
+        ServiceDown => record.is_some_and(|it| it.state() == ServiceState::Adding),
+        _ => false,
+    };
+    if is_planned { Urgency::Planned } else { Urgency::Trouble }
+}

@@ -1,0 +1,106 @@
+//! The words of an alert, and its delivery.
+
+use std::time::Duration;
+
+use pickbox_admin::StatusReport;
+use pickbox_admin::advice::Adviser;
+use pickbox_admin::service_words::{takeover_headline, takeover_words};
+use pickbox_host::installed::mark::adviser_of;
+use pickbox_host::text::output::harmless;
+use pickbox_host::text::time_text;
+use pickbox_store::hook_status::{HookState, HookStep};
+
+use super::summary::StatusSummary;
+use super::view::ClusterView;
+use crate::backlog::LogPlace;
+use crate::hook::Hook;
+use crate::journal::{HookJournal, RunRecord, StepFailure, wall_ms};
+use crate::launcher::{CommandEnd, HookLauncher};
+
+/// Most problems in a variable, whose size the kernel limits.
+const NAMED_MAX: usize = 100;
+
+/// An alert that the command has not accepted yet.
+#[derive(Debug)]
+pub(super) struct Message {
+    pub(super) subject: String,
+    pub(super) lines: Vec<String>,
+    variables: [(&'static str, String); 5],
+}
+
+impl Message {
+    /// The message of the host `node` about the change from `earlier` to `summary`, which must have the verdict of `view`.
+    pub(super) fn new(
+        (hook, node): (&Hook, &str),
+        view: &ClusterView,
+        (earlier, summary): (&StatusSummary, &StatusSummary),
+    ) -> Self {
+        let (folder, report) = (hook.folder.as_deref(), view.report.as_ref());
+        // A message may be read much later, so its commands name even the only folder of a host.
+        let adviser =
+            report.ok().map(Adviser::of).or_else(|| folder.map(adviser_of)).unwrap_or_default();
+        let report = report.map(|it| it.clone().advised(&adviser));
+        let status = report.as_ref().map_or_else(ToString::to_string, StatusReport::verdict_text);
+        let place = format!("{} on {node}", folder.unwrap_or("".as_ref()).display());
+        let mut subject = vec![summary.subject(earlier, &place)];
+        let mut lines = vec![time_text::local(wall_ms()), status.trim_end().to_owned()];
+        let new: Vec<_> = summary.problems_since(earlier).collect();
+        if let Some(report) = report.as_ref().ok().filter(|it| it.reasons.len() > new.len()) {
+            let listed = report.reasons.iter().filter(|problem| new.contains(&&problem.id()));
+            lines.extend(
+                listed.map(|problem| format!("New on {}: {}", problem.node_id, problem.text)),
+            );
+        }
+        lines.extend(summary.decisions().iter().map(|line| adviser.message(line)));
+        for (service, takeover) in view.takeovers() {
+            if summary.is_new_takeover(takeover.to.token.get(), earlier) {
+                subject.push(takeover_headline(&service, &takeover));
+                lines.push(String::new());
+                lines.extend(takeover_words(&service, &takeover, time_text::local));
+            }
+        }
+        let new: Vec<_> = new.iter().take(NAMED_MAX).map(ToString::to_string).collect();
+        let variables = [
+            ("PICKBOX_NODE", node.to_owned()),
+            ("PICKBOX_VERDICT", summary.verdict.word().to_owned()),
+            ("PICKBOX_PREVIOUS_VERDICT", earlier.verdict.word().to_owned()),
+            ("PICKBOX_NEW_PROBLEMS", new.join(" ")),
+            ("PICKBOX_EVENTS", summary.events_since(earlier).join(" ")),
+        ];
+        Self { subject: subject.join("; "), lines, variables }
+    }
+
+    /// Runs the command. `accepted` notes its success before the journal shows that. The error is the pause before the
+    /// next try.
+    pub(super) fn deliver(
+        &self,
+        (launcher, journal): (&HookLauncher<'_>, &mut HookJournal<'_>),
+        request: Option<u64>,
+        accepted: impl FnOnce(&mut HookJournal<'_>),
+    ) -> Result<(), Duration> {
+        let mut command = launcher.command();
+        command.envs(self.variables.clone());
+        journal.show_state(HookState::Running);
+        let mut record = RunRecord::begin(0, harmless(&self.subject).to_string(), request);
+        let text = format!("{}\n\n{}\n", self.subject, self.lines.join("\n"));
+        let finished = launcher.run(command, harmless(&text).as_bytes(), None);
+        record.print(&finished.output);
+        match &finished.end {
+            CommandEnd::Succeeded => {
+                accepted(journal);
+                journal.succeed(record, LogPlace::default());
+                Ok(())
+            }
+            CommandEnd::Interrupted => Err(Duration::ZERO),
+            CommandEnd::Failed(how) => {
+                let text = format!("the command {how}{}", finished.quote());
+                Err(journal.fail(record, StepFailure { step: HookStep::Command, text }))
+            }
+        }
+    }
+}
+
+/// The name of this host, until its daemon has told its own.
+pub(super) fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
