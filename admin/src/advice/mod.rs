@@ -42,6 +42,10 @@ const MERE_NAMES: &[&str] =
 const OF_ONE_NODE: &[&str] = &["resume", "scrub", "flush", "member rotate-key"];
 /// These change the host on which they run, and take no `--addr`.
 const OF_OWN_HOST: &[&str] = &["pickbox recover", "pickbox service add", "pickbox service remove"];
+/// On the wrong host these would do harm, so they keep the name of the right one even if the paths are equal.
+const GUARDED: &[&str] = &["pickbox hook remove", "pickbox member rotate-key"];
+/// The counter of the other members that are not known to have the folder at the same path.
+pub const OTHER_PATHS: &str = "other_paths";
 /// The releases whose `--folder` takes no [`FolderId`].
 const WITHOUT_IDS: &[&str] = &["0.1.", "0.2.", "0.3.", "0.4."];
 
@@ -87,6 +91,8 @@ pub struct Adviser {
     pub hosts: Vec<String>,
     /// Those of them that would refuse a [`FolderId`].
     pub old_hosts: Vec<String>,
+    /// The members, if all of them have the folder at the same path.
+    pub same_path_hosts: Vec<String>,
 }
 
 /// A path as a word of an advised command.
@@ -128,6 +134,10 @@ impl Adviser {
             report.nodes.iter().filter(|node| node.vitals.iter().any(|it| is_old(&it.version)));
         Self {
             folder: report.data_dir.as_ref().map(PathBuf::from),
+            same_path_hosts: members
+                .clone()
+                .filter(|_| report.counters.get(OTHER_PATHS) == Some(&0))
+                .collect(),
             cluster_id: report.cluster_id.clone(),
             node: Some(report.node_id.clone()),
             hosts: members.chain(mirrors).chain([report.node_id.clone()]).collect(),
@@ -213,7 +223,12 @@ impl Adviser {
         } else {
             own.iter().map(moved).collect::<Vec<_>>().join(" ")
         };
-        line += &self.flags(place);
+        line += &match place {
+            Place::On(host) if is_one_of(words, GUARDED) || is_one_of(words, OF_OWN_HOST) => {
+                self.id_flag(Some(host))
+            }
+            _ => self.flags(place),
+        };
         line.extend(rest.iter().flat_map(|word| [" ", word]));
         line
     }
@@ -237,6 +252,9 @@ impl Adviser {
     #[must_use]
     pub fn flags(&self, place: Place<'_>) -> String {
         let node = match (place, &self.route, &self.folder) {
+            (.., Some(folder)) if self.is_path_known(place) => {
+                return format!(" --folder {}", shell_path(folder));
+            }
             (Place::On(host), ..) => return self.id_flag(Some(host)),
             (Place::AnyHost, ..) => return self.id_flag(None),
             (_, Route::Direct, _) => String::new(),
@@ -247,6 +265,15 @@ impl Adviser {
         let token =
             self.token_file.iter().map(|file| format!(" --token-file {}", shell_path(file)));
         [node].into_iter().chain(token).collect()
+    }
+
+    /// Whether the folder has this node's path on the other host for which a command is meant.
+    fn is_path_known(&self, place: Place<'_>) -> bool {
+        match place {
+            Place::Here => false,
+            Place::On(host) => self.same_path_hosts.iter().any(|it| it == host),
+            Place::AnyHost => !self.same_path_hosts.is_empty(),
+        }
     }
 
     fn id_flag(&self, host: Option<&str>) -> String {

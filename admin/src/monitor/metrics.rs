@@ -193,6 +193,11 @@ pub const METRICS: &[Metric] = &[
         "pickbox_unwatched_directories",
         "Directories without an inotify watch; changes in them are found by periodic scans.",
     ),
+    gauge(
+        crate::advice::OTHER_PATHS,
+        "pickbox_hosts_with_other_path",
+        "Other hosts that have the folder at another path, or have not reported theirs.",
+    ),
     gauge("watches", "pickbox_watches", "Inotify watches in use."),
     gauge(
         "hot",

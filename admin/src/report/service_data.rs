@@ -2,7 +2,7 @@
 
 use pickbox_types::cuts::CutMode;
 use pickbox_types::service_lag::{
-    LONG_LAG_MS, PROMISED_LAG_MS, REPORT_VALID_MS, ServiceProgress, WriterProgress,
+    LONG_LAG_MS, REPORT_VALID_MS, ServiceProgress, WriterProgress, has_recovered,
 };
 use pickbox_types::writers::WriterStatus;
 
@@ -47,7 +47,7 @@ fn judge(status: &mut WriterStatus, nodes: &[NodeReport]) -> Vec<Problem> {
         if writer.is_some() {
             status.lag_ms.insert(name.clone(), lag_ms);
         }
-        if own.is_lagging || lag_ms >= LONG_LAG_MS {
+        if own.is_lagging && !has_recovered(lag_ms, LONG_LAG_MS) || lag_ms >= LONG_LAG_MS {
             problems.push(slow_standby(status, name, lag_ms));
         }
     }
@@ -74,7 +74,7 @@ fn behind_words(lag_ms: u64) -> String {
     if lag_ms >= LONG_LAG_MS {
         format!("is {seconds} s behind (the limit is {limit} s)")
     } else {
-        format!("was recently over {limit} s behind (now {seconds} s)")
+        format!("is {seconds} s behind")
     }
 }
 
@@ -90,18 +90,7 @@ fn slow_standby(status: &WriterStatus, node: &str, lag_ms: u64) -> Problem {
 
 fn slow_writer(status: &WriterStatus, lag_ms: u64) -> Problem {
     let WriterStatus { directory, writer, .. } = status;
-    // With cuts, the writer may have judged by either limit.
-    let behind = match lag_ms {
-        _ if status.cut_mode() != Some(CutMode::On) || lag_ms >= LONG_LAG_MS => {
-            behind_words(lag_ms)
-        }
-        PROMISED_LAG_MS.. => format!("is {} s behind", lag_ms / 1_000),
-        _ => format!(
-            "was recently over {} s behind (now {} s)",
-            PROMISED_LAG_MS / 1_000,
-            lag_ms / 1_000
-        ),
-    };
+    let behind = behind_words(lag_ms);
     let text = format!(
         "the writer {writer} {behind} with sending the changes of the service in {directory}, so a takeover would lose \
          them: `pickbox status` there shows what they wait for"

@@ -26,7 +26,6 @@ use crate::mirror_server::service::MirrorService;
 use crate::node::DaemonNode;
 use crate::readmission::IS_CLONE;
 use crate::startup_admin::StartupAdmin;
-use crate::state_guard::StateAlarm;
 use crate::state_loss::StateLoss;
 use crate::status_report::{self, FixedFacts};
 use crate::store::{Store, store_failure};
@@ -134,7 +133,7 @@ pub(super) fn spawn(threads: &mut ThreadGroup, daemon: DaemonParts) -> Result<Ru
         &parts,
         store,
         StoreChannels { seen, asked, stop: engine_stops, watch: watch_handle.clone() },
-        facts.alarm.clone(),
+        &facts,
     )?;
     let mirrors = spawn_mirrors(threads, &parts, &requests, owners)?;
     let Parts { consensus, log_writer, gate, bulk, .. } = parts;
@@ -198,7 +197,7 @@ fn spawn_store(
     parts: &Parts<RealDisk>,
     store: Store,
     ends: StoreChannels,
-    alarm: StateAlarm,
+    facts: &FixedFacts,
 ) -> Result<(Engine, Channels), AnyError> {
     let Store { engine, worker, contents, content_events, peers, sync_folder, history } = store;
     let (jobs, sync_jobs) = bounded(1);
@@ -214,7 +213,7 @@ fn spawn_store(
         None
     })?;
     let (status_log, status_watch) = (log.clone(), ends.watch.clone());
-    let watch = ends.watch;
+    let (watch, alarm) = (ends.watch, facts.alarm.clone());
     let channels = Channels {
         deliveries: parts.deliveries.clone(),
         sightings: ends.seen,
@@ -250,6 +249,7 @@ fn spawn_store(
         }),
         peer: Box::new(move |to, bytes| send_page(&bulk, to, &bytes)),
         sync: jobs,
+        path_hash: facts.path_hash,
         vitals: Box::new(move |store| {
             status_report::vitals((store, &alarm), &status_log, &status_watch)
         }),

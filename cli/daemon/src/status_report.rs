@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crossbeam_channel::{Sender, bounded};
+use pickbox_admin::advice::OTHER_PATHS;
 use pickbox_admin::history::HistoryExtent;
 use pickbox_admin::node_report::{NodeReport, Reached, name_order};
 use pickbox_admin::problems::{self, ProblemKind};
@@ -16,6 +17,7 @@ use pickbox_raft::api::{Command, Role, Status};
 use pickbox_raft::histogram::{BOUNDS, Histogram};
 use pickbox_store::agreed::level::VERSION;
 use pickbox_store::alarm::{self, Alarm};
+use pickbox_store::content_id::ContentId;
 use pickbox_store::engine::ports::{FolderCondition, PeerReport, StoreStatus};
 use pickbox_store::ignored::line_for;
 use pickbox_store::mirror_contact::{self, MirrorContact};
@@ -50,11 +52,15 @@ pub(crate) struct FixedFacts {
     pub(crate) recoveries: u64,
     pub(crate) owners_by_number: bool,
     pub(crate) alarm: StateAlarm,
+    /// A hash of the folder's path.
+    pub(crate) path_hash: u64,
 }
 
 impl FixedFacts {
     pub(super) fn of(options: &DaemonOptions, recoveries: u64, alarm: StateAlarm) -> Self {
+        let ContentId(hash) = ContentId::of(options.data_dir.as_os_str().as_encoded_bytes());
         Self {
+            path_hash: hash.first_chunk().copied().map_or(0, u64::from_le_bytes),
             places: [options.data_dir.clone(), options.state_dir.clone()],
             mirror_timeout: options.mirror_timeout,
             recoveries,
@@ -67,7 +73,7 @@ impl FixedFacts {
 /// The report, with all members if `others` are known. `own` has the name and the start of this node.
 pub(crate) fn of(
     own: (String, u64),
-    FixedFacts { places, mirror_timeout, recoveries, owners_by_number, alarm }: FixedFacts,
+    FixedFacts { places, mirror_timeout, recoveries, owners_by_number, alarm, path_hash }: FixedFacts,
     store: &StoreStatus,
     others: Option<Vec<PeerReport>>,
     (log, watch): (&pickbox_raft::Handle, &pickbox_watch::Handle),
@@ -79,6 +85,9 @@ pub(crate) fn of(
     };
     let alarms = all_alarms((store, &alarm), Some(&log), watch.as_ref());
     let mut report = report(own, (store, &alarms), &log, watch.as_ref());
+    let same = others.iter().flatten().filter(|it| it.path_hash == path_hash).count();
+    let unlike = report.members.len().saturating_sub(same + 1);
+    report.counters.insert(OTHER_PATHS.to_owned(), u64::try_from(unlike).unwrap_or(u64::MAX));
     let vitals = || own_node_status(store, Some(&log), watch.as_ref(), alarms);
     let mut nodes = others.map(|others| nodes(&report, &log, vitals(), others)).unwrap_or_default();
     let mut mirrors =

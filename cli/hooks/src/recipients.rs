@@ -8,11 +8,13 @@ use pickbox_client::{daemon_of, physical, running_daemons};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::installed::installed_nodes;
 use pickbox_raft::terminal::shell_path;
+use pickbox_store::hook_status::HookStatus;
 
 use crate::definition::salvage;
 use crate::guards::check_writers;
 use crate::hook::Hook;
-use crate::registry::{HookFiles, set_up_daemons};
+use crate::journal::first_status;
+use crate::registry::{HookFiles, HookRegistry, set_up_daemons};
 
 /// The daemons that the hook belongs to: the one that it last ran for, and the one that its file still names.
 #[must_use]
@@ -32,6 +34,15 @@ pub fn owners(files: &HookFiles) -> Vec<Target> {
     let mut all: Vec<_> = former.into_iter().chain(named).collect();
     all.dedup();
     all
+}
+
+/// The hooks that this host defines for a daemon, as far as this user may read them, in the state before their first run.
+/// The daemon does not know one that was written by hand until the runner has started it.
+#[must_use]
+pub fn defined_hooks(target: &Target) -> Vec<HookStatus> {
+    let all = HookRegistry::open().and_then(|it| it.all()).unwrap_or_default();
+    let hooks = all.iter().filter_map(|files| files.hook(&files.read().ok()?).ok());
+    hooks.filter(|it| is_same_daemon(&it.target, target)).map(|it| first_status(&it)).collect()
 }
 
 /// The daemons that a hook without a known owner may be meant for.

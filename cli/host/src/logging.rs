@@ -1,12 +1,17 @@
 //! The daemon's log on standard error.
 
+mod repeats;
+
 use std::borrow::Cow;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 use log::{Level, LevelFilter, Log, Metadata, Record};
 use pickbox_admin::advice::needs_folder;
+use pickbox_raft::clock;
 use pickbox_raft::terminal::escaped;
 
+use self::repeats::Repeats;
 use crate::installed::mark::adviser_of;
 use crate::text::subject;
 
@@ -25,7 +30,13 @@ const TARGETS: [(&str, &str); 6] = [
 pub fn start(level: LevelFilter, folder: &Path) {
     subject::set_folder(folder);
     let logger = env_logger::Builder::new().filter_level(level).format_timestamp_millis().build();
-    if log::set_boxed_logger(Box::new(Escaping { logger, folder: folder.to_owned() })).is_ok() {
+    if log::set_boxed_logger(Box::new(Escaping {
+        logger,
+        folder: folder.to_owned(),
+        repeats: Mutex::default(),
+    }))
+    .is_ok()
+    {
         log::set_max_level(level);
     }
 }
@@ -45,6 +56,8 @@ struct Escaping<L> {
     logger: L,
     /// The folder for the commands that warnings and errors advise. Other lines are records, and stay as they are.
     folder: PathBuf,
+    /// The recent warnings and errors. The audit trail is never thinned.
+    repeats: Mutex<Repeats>,
 }
 
 impl<L: Log> Log for Escaping<L> {
@@ -54,6 +67,14 @@ impl<L: Log> Log for Escaping<L> {
 
     fn log(&self, record: &Record<'_>) {
         let mut message = record.args().to_string();
+        if record.level() <= Level::Warn && record.target() != "audit" {
+            let mut repeats = self.repeats.lock().unwrap_or_else(PoisonError::into_inner);
+            match repeats.admit(&message, clock::now()) {
+                None => return,
+                Some(0) => {}
+                Some(count) => message = format!("{message} held_back={count}"),
+            }
+        }
         if record.level() <= Level::Warn && needs_folder(&message) {
             message = adviser_of(&self.folder).message(&message);
         }
@@ -107,7 +128,7 @@ mod tests {
     #[test]
     fn a_message_is_one_escaped_line_with_its_level_and_target() {
         let (sender, lines) = unbounded();
-        Escaping { logger: Lines(sender), folder: "/srv".into() }.log(
+        Escaping { logger: Lines(sender), folder: "/srv".into(), repeats: Mutex::default() }.log(
             &Record::builder()
                 .level(Level::Warn)
                 .target("store")

@@ -169,7 +169,10 @@ fn for_people(report: &StatusReport, adviser: &Adviser) -> String {
         text.extend(["\nupgrade: ", words, "\n"]);
     }
     if let Some(words) = report.history.words(time_text::local) {
-        text.extend(["\nhistory: ", &words, "\n"]);
+        let mut services = report.writers.iter().flat_map(|it| &it.service);
+        let has_cuts = services.any(pickbox_store::services::ServiceRecord::uses_cuts);
+        let but = if has_cuts { "; a service keeps only its cuts" } else { "" };
+        text.extend(["\nhistory: ", &words, but, "\n"]);
     }
     if !known.is_empty() {
         text.extend(["\non ", &report.node_id, ":\n", &known.concat()]);

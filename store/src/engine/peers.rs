@@ -47,7 +47,7 @@ impl Engine {
                 PeerMessage::Ask { .. }
                 | PeerMessage::Tell {
                     told:
-                        PeerResponse::NodeStatus(_)
+                        PeerResponse::NodeStatus(..)
                         | PeerResponse::Decided { .. }
                         | PeerResponse::OverwritesDecided { .. }
                         | PeerResponse::NoHold { .. },

@@ -101,6 +101,8 @@ pub struct Channels {
     pub sync: Sender<SyncJob>,
     /// Makes the status of this node from the part of the store.
     pub vitals: Box<dyn Fn(&StoreStatus) -> NodeStatus + Send>,
+    /// A hash of the folder's path, by which the others see whether theirs is the same.
+    pub path_hash: u64,
 }
 
 impl std::fmt::Debug for Channels {

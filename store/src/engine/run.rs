@@ -281,7 +281,10 @@ impl Engine {
                 }
                 Outgoing::NodeStatus { to, number, store } => {
                     let vitals = (channels.vitals)(&store);
-                    (channels.peer)(to, peer_codec::encode_node_status(number, vitals));
+                    (channels.peer)(
+                        to,
+                        peer_codec::encode_node_status(number, vitals, channels.path_hash),
+                    );
                 }
                 Outgoing::Sync(job) => {
                     // The syncer takes one job at a time and the engine asks for no second one.

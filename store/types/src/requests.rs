@@ -528,4 +528,6 @@ pub struct PeerReport {
     pub silent: bool,
     /// Its last status, and the age of that in milliseconds.
     pub vitals: Option<(u64, Box<NodeStatus>)>,
+    /// A hash of its folder's path; zero if that is unknown.
+    pub path_hash: u64,
 }

@@ -22,6 +22,12 @@ const NAME_BYTES_MAX: usize = 512;
 /// The most bytes that a node reports about all services.
 const REPORT_BYTES_MAX: usize = 48 * 1024;
 
+/// Whether a long lag is over. One that only swings with the versions of a file keeps half of its peak.
+#[must_use]
+pub fn has_recovered(lag_ms: u64, limit_ms: u64) -> bool {
+    lag_ms < limit_ms / 3
+}
+
 /// What one node knows about the data of one service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceProgress {

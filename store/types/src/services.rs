@@ -99,6 +99,12 @@ impl Services {
         self.0.iter().position(|it| path.is_within(&it.directory))
     }
 
+    /// Whether a path is in a service whose past consists of cuts.
+    #[must_use]
+    pub fn has_cuts_above(&self, path: &RelPath) -> bool {
+        self.0.iter().any(|it| path.is_within(&it.directory) && it.uses_cuts())
+    }
+
     /// Whether the records are within their limit.
     #[must_use]
     pub fn fits(&self) -> bool {

@@ -582,7 +582,7 @@ impl Up {
                 Outgoing::Sync(job) => self.sync = Some(job),
                 Outgoing::Peer(to, bytes) => self.messages.push_back((to, bytes)),
                 Outgoing::NodeStatus { to, number, store } => {
-                    let bytes = peer_codec::encode_node_status(number, NodeStatus::of(&store));
+                    let bytes = peer_codec::encode_node_status(number, NodeStatus::of(&store), 0);
                     self.messages.push_back((to, bytes));
                 }
             }

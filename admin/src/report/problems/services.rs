@@ -203,6 +203,9 @@ fn down_text(status: &WriterStatus) -> Option<String> {
         _ if is_unsent && !status.standbys.is_empty() => {
             format!("its standbys wait up to 90 s for the last changes of {writer}; start that host, or solve its problems")
         }
+        state if state == Some(ServiceState::Moving) || !status.standbys.is_empty() => {
+            format!("it is moving from {writer} to a standby. If this lasts, read the messages of the supervisors there")
+        }
         _ => "start `pickbox own` on the hosts and read its messages, or remove its rule `writer` if the service is retired".to_owned(),
     };
     Some(format!("no host runs the service in {directory}: {advice}"))

@@ -15,6 +15,7 @@ use pickbox_admin::{Code, StatusReport};
 use pickbox_client::StatusPoll;
 use pickbox_client::services::fetch_rules;
 use pickbox_hooks::Route;
+use pickbox_hooks::recipients::defined_hooks;
 use pickbox_host::exit::CliError;
 use pickbox_host::text::output::say;
 use pickbox_raft::clock;
@@ -47,14 +48,20 @@ enum HookProgress {
 pub(crate) fn wait(target: &Target, goal: &HookGoal, until: Instant) -> Result<(), CliError> {
     let (started, index) = (clock::now(), goal.index);
     let until = until.max(started + SHORTEST);
-    let mut poll = StatusPoll::new(target, Some(until));
+    let (mut poll, defined) = (StatusPoll::new(target, Some(until)), owed_hooks(target, goal));
     loop {
         let report = poll.next_report()?;
         let age = clock::now().saturating_duration_since(started);
         let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
-        let of_hooks =
-            progress(&through_links(target, &report, goal), &report.node_id, goal, age_ms);
-        match of_hooks {
+        let mut nodes = through_links(target, &report, goal);
+        let own = nodes.iter_mut().filter(|it| it.node_id == report.node_id);
+        for vitals in own.flat_map(|it| &mut it.vitals) {
+            let is_unreported =
+                |hook: &&HookStatus| vitals.hooks.iter().all(|it| it.name != hook.name);
+            let unreported: Vec<_> = defined.iter().filter(is_unreported).cloned().collect();
+            vitals.hooks.extend(unreported);
+        }
+        match progress(&nodes, &report.node_id, goal, age_ms) {
             HookProgress::Done => {
                 let [warnings, failures] = missing_services(target, &report, goal);
                 if failures.is_empty() {
@@ -85,6 +92,13 @@ pub(crate) fn wait(target: &Target, goal: &HookGoal, until: Instant) -> Result<(
             HookProgress::Behind(_) => {}
         }
     }
+}
+
+/// The hooks that this host defines, as they count while the daemon has no report of them. An alert must be reported too.
+fn owed_hooks(target: &Target, goal: &HookGoal) -> Vec<HookStatus> {
+    let all = defined_hooks(target).into_iter();
+    let concerned = all.filter(|it| it.trigger == HookTrigger::Changes || goal.below.is_root());
+    concerned.map(|it| HookStatus { trigger: HookTrigger::Changes, ..it }).collect()
 }
 
 /// The nodes of a report. A hook that is behind has the goal's path there if a symlink leads it to that path, or if that
@@ -239,6 +253,9 @@ fn behind_line(node: &str, hook: &HookStatus) -> String {
                 .trim_end()
                 .to_owned()
         }
+        None if hook.runs == 0 => format!(
+            "{line}, and has not succeeded yet. If it never starts, check that pickbox-hooks or `pickbox hook serve` runs there"
+        ),
         None if hook.done_index == 0 => format!("{line}, and has not succeeded yet"),
         None => format!("{line}, and has run for the changes up to index {}", hook.done_index),
     }

@@ -166,13 +166,14 @@ mod tests {
                     prop_assert_eq!(course.progress, Progress { has_started: false, crashes: number });
                 }
                 count += 1;
+                course.note(&state(&format!("{WAITING}\nJob=7"), count), now);
                 course.note(&state(RUNNING, count), now);
                 if is_restarted_by_hand {
                     count = 0;
                     course.note(&state(RUNNING, count), now);
                 }
                 prop_assert_eq!(course.progress, Progress { has_started: true, crashes: number });
-                prop_assert!(!is_wait_seen || course.failure == Some(7));
+                prop_assert!(course.failure == Some(7));
                 let third_last = times.iter().rev().nth(2);
                 prop_assert_eq!(course.keeps_failing(), third_last.is_some_and(|at| now < *at + PERIOD));
             }

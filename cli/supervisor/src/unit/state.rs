@@ -63,7 +63,9 @@ impl UnitState {
     /// The automatic restarts since somebody has started it, including one that waits for `RestartSec=`.
     pub(super) fn restarts(&self) -> u32 {
         let done: u32 = self.0.get("NRestarts").parse().unwrap_or(0);
-        done.saturating_add((self.0.get("SubState") == "auto-restart").into())
+        // systemd counts a restart when it queues the job, and leaves this state only when the job runs.
+        let is_waiting = self.0.get("SubState") == "auto-restart" && !self.has_job();
+        done.saturating_add(is_waiting.into())
     }
 
     /// Whether its main process has ended since the reading.

@@ -26,16 +26,18 @@ impl Machine {
         }
     }
 
-    /// The transfers to and from this node that have run for a moment.
+    /// The transfers to and from this node that have run for a moment. One whose senders are all offline only waits.
     #[must_use]
     pub fn transfers(&self) -> Vec<TransferProgress> {
         let incoming = self.pulls.all.values().filter_map(|pull| {
             let subject = pull.path.clone().map(TransferSubject::Path);
             let helpers = pull.senders.difference(&pull.lacking).filter(|peer| **peer != pull.from);
-            Some(TransferProgress {
+            let senders = [&pull.from].into_iter().chain(helpers).copied();
+            let peers: Vec<_> = senders.filter(|peer| self.is_up(*peer)).collect();
+            (!peers.is_empty()).then_some(TransferProgress {
                 subject: subject.or(pull.sealed.map(TransferSubject::Content)),
                 direction: Direction::In,
-                peers: [&pull.from].into_iter().chain(helpers).copied().collect(),
+                peers,
                 size: pull.size,
                 present: pull.present,
                 reused: pull.reused,

@@ -165,7 +165,7 @@ impl PlacementWaits {
             PeerResponse::Placed { .. }
             | PeerResponse::Why(_)
             | PeerResponse::HeldFiles(_)
-            | PeerResponse::NodeStatus(_)
+            | PeerResponse::NodeStatus(..)
             | PeerResponse::Lacks { .. }
             | PeerResponse::Ordered { .. }
             | PeerResponse::Decided { .. }

@@ -82,7 +82,7 @@ pub fn examples() -> Vec<Vec<u8>> {
         PeerResponse::Blocked { why: "a on node2: immutable".to_owned() },
         PeerResponse::Why(Box::new(facts)),
         PeerResponse::Unknown,
-        PeerResponse::NodeStatus(Box::new(vitals)),
+        PeerResponse::NodeStatus(Box::new(vitals), 7),
         PeerResponse::Lacks { contents },
         PeerResponse::Ordered { at_ms: 5 },
         PeerResponse::FolderMode { mode: 0o750 },
@@ -111,8 +111,8 @@ fn example_status(path: &RelPath) -> NodeStatus {
 
 /// The response with the status of this node.
 #[must_use]
-pub fn encode_node_status(number: u64, vitals: NodeStatus) -> Vec<u8> {
-    let told = PeerResponse::NodeStatus(Box::new(vitals)).bounded();
+pub fn encode_node_status(number: u64, vitals: NodeStatus, path_hash: u64) -> Vec<u8> {
+    let told = PeerResponse::NodeStatus(Box::new(vitals), path_hash).bounded();
     let message = PeerMessage::Tell { version: QUESTIONS_VERSION, number, told };
     // Encoding plain values does not fail; the receiver would drop an empty message.
     postcard::to_allocvec(&message).unwrap_or_default()

@@ -107,8 +107,9 @@ impl Engine {
             PeerResponse::Why(facts) => {
                 self.clients.barriers.path_reports.take_facts(from, number, *facts);
             }
-            PeerResponse::NodeStatus(status) => {
+            PeerResponse::NodeStatus(status, path_hash) => {
                 self.cluster.peer_statuses.take_status(from, status, self.clock.now_ms);
+                self.cluster.peer_statuses.note_path(from, path_hash);
             }
             PeerResponse::Lacks { contents } => self.lacks_answered(from, number, contents),
             PeerResponse::Ordered { at_ms } => self.cluster.pause.known_by(from, at_ms),

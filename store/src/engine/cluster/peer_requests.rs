@@ -99,8 +99,8 @@ pub enum PeerResponse {
     Why(Box<NodeFacts>),
     /// The node does not support the version of the request.
     Unknown,
-    /// The status of the node.
-    NodeStatus(Box<NodeStatus>),
+    /// The status of the node, and a hash of its folder's path. That is zero up to 0.5.0.
+    NodeStatus(Box<NodeStatus>, u64),
     /// These contents are not on the node's disk, neither in the folder nor beside it.
     Lacks {
         /// Some of the requested contents.
@@ -141,7 +141,7 @@ impl PeerResponse {
         match &mut self {
             Self::Waits { why } | Self::Blocked { why } | Self::NoHold { why } => cut(why),
             Self::Why(facts) => facts.bound(),
-            Self::NodeStatus(vitals) => vitals.bound(),
+            Self::NodeStatus(vitals, _) => vitals.bound(),
             Self::Placed { .. }
             | Self::Unknown
             | Self::Lacks { .. }

@@ -32,6 +32,8 @@ struct CachedStatus {
     is_unreachable: bool,
     /// Whether the answer must not be reused: the node was joining, or has confirmed a later entry since.
     is_outdated: bool,
+    /// See [`PeerReport::path_hash`].
+    path_hash: u64,
 }
 
 /// The status of all other nodes, and the clients that wait.
@@ -102,6 +104,7 @@ impl PeerStatusCache {
             // If it is connected again by now, its last status is still one of its former run.
             silent: known.is_some_and(|known| known.asked_ms.is_some() || known.is_unreachable),
             vitals: heard.map(|(at_ms, vitals)| (now_ms.saturating_sub(*at_ms), vitals.clone())),
+            path_hash: known.map_or(0, |it| it.path_hash),
         }
     }
 
@@ -149,6 +152,11 @@ impl PeerStatusCache {
                 ..CachedStatus::default()
             };
         }
+    }
+
+    /// The same node reports where its folder is.
+    pub(super) fn note_path(&mut self, from: NodeId, path_hash: u64) {
+        self.known.entry(from).and_modify(|it| it.path_hash = path_hash);
     }
 
     /// A node has confirmed an entry to a client, which must not be shown an earlier status next.

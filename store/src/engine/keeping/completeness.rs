@@ -1,7 +1,8 @@
 //! How far back this node has the bytes of all versions.
 //!
 //! The list of versions is searched from its end for one whose bytes are not here. That happens only when somebody
-//! asks, and covers only the new rows, unless the history has removed something.
+//! asks, and covers only the new rows, unless the history has removed something. The files of a service with cuts do not
+//! count: most of their versions are not meant to be kept.
 
 use pickbox_raft::core::ids::Index as LogIndex;
 
@@ -64,7 +65,7 @@ impl Engine {
 
     fn lacks_version(&self, row: &HistoryRow) -> Result<bool, Fatal> {
         let Body::File { content, size: 1.. } = row.body else { return Ok(false) };
-        if self.has_bytes(content)? {
+        if self.index.services().has_cuts_above(&row.path) || self.has_bytes(content)? {
             return Ok(false);
         }
         for id in self.pending.quarantined() {
@@ -77,7 +78,8 @@ impl Engine {
 
     /// Notes that these rows have left the list, so that the search cannot find them any more.
     pub(super) fn note_pruned(&mut self, rows: &[HistoryRow]) -> Result<(), Fatal> {
-        let Some(newest) = rows.iter().map(horizon_of).max() else { return Ok(()) };
+        let rows = rows.iter().filter(|row| !self.index.services().has_cuts_above(&row.path));
+        let Some(newest) = rows.map(horizon_of).max() else { return Ok(()) };
         let newest = newest.max(self.pruned_until()?);
         self.set_meta(PRUNED, &postcard::to_allocvec(&newest).map_err(|_| Fatal::Encode)?)
     }

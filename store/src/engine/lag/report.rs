@@ -23,7 +23,7 @@ impl Lags {
                 let lag_ms = writer.map_or(own.lag_ms, |writer| own.behind_ms(writer));
                 let has_promise = service.is_own && view.sends_patches(directory);
                 let limit_ms = if has_promise { PROMISED_LAG_MS } else { LONG_LAG_MS };
-                own.is_lagging = service.verdict.measure(lag_ms, limit_ms, view.now().ms);
+                own.is_lagging = service.verdict.measure(lag_ms, limit_ms);
             }
             all.push(own);
         }

@@ -1,37 +1,17 @@
 //! Decides whether a lag is a problem. A lag rises and falls with each version of a large file, and the problem must
 //! not come and go with it.
 
-/// A long lag is over when it falls below this part of its limit. One that only swings with the versions keeps half of its
-/// peak.
-const RECOVERED_DIVISOR: u64 = 3;
-/// A lag that is long again within this time is recurring. It is over only when it has not been long for this time.
-const RECURRING_MS: u64 = 180_000;
+use pickbox_types::service_lag::has_recovered;
 
-/// What earlier measurements have shown. Times are those of the last long lag.
+/// Whether the last measurement was a problem.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) enum LagVerdict {
-    #[default]
-    Short,
-    Long(u64),
-    Recovered(u64),
-    Recurring(u64),
-}
+pub(super) struct LagVerdict(bool);
 
 impl LagVerdict {
     /// Takes a measurement, and returns whether the lag is a problem.
-    pub(super) fn measure(&mut self, lag_ms: u64, limit_ms: u64, now_ms: u64) -> bool {
-        if let Self::Long(at_ms) | Self::Recovered(at_ms) | Self::Recurring(at_ms) = *self
-            && now_ms >= at_ms + RECURRING_MS
-        {
-            *self = Self::Short;
-        }
-        *self = match *self {
-            Self::Short | Self::Long(_) if lag_ms >= limit_ms => Self::Long(now_ms),
-            _ if lag_ms >= limit_ms => Self::Recurring(now_ms),
-            Self::Long(at_ms) if lag_ms < limit_ms / RECOVERED_DIVISOR => Self::Recovered(at_ms),
-            same => same,
-        };
-        matches!(self, Self::Long(_) | Self::Recurring(_))
+    pub(super) fn measure(&mut self, lag_ms: u64, limit_ms: u64) -> bool {
+        self.0 = lag_ms >= limit_ms || self.0 && !has_recovered(lag_ms, limit_ms);
+        self.0
     }
 }
 
@@ -46,7 +26,7 @@ mod tests {
     fn changes(lag_at: impl Fn(u64) -> u64) -> Vec<u64> {
         let (mut verdict, mut was_problem) = (LagVerdict::default(), false);
         let differs = |second: &u64| {
-            let is_problem = verdict.measure(lag_at(*second) * 1_000, LONG_LAG_MS, second * 1_000);
+            let is_problem = verdict.measure(lag_at(*second) * 1_000, LONG_LAG_MS);
             std::mem::replace(&mut was_problem, is_problem) != is_problem
         };
         (0..2_000).filter(differs).collect()
@@ -60,11 +40,11 @@ mod tests {
     }
 
     #[test]
-    fn a_single_lag_ends_at_once_and_a_recurring_one_lasts() {
+    fn a_lag_is_over_as_soon_as_the_host_has_caught_up() {
         assert_eq!(changes(|second| if second < 100 { second } else { 0 }), [60, 100]);
         assert_eq!(
-            changes(|second| if second < 600 { second % 120 } else { 0 }),
-            [60, 120, 180, 779]
+            changes(|second| if second < 240 { second % 120 } else { 0 }),
+            [60, 120, 180, 240]
         );
     }
 }

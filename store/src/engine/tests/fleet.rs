@@ -429,7 +429,7 @@ impl Fleet {
                 Outgoing::Log(command) => self.commands.push((at, command)),
                 Outgoing::Sync(_) => {}
                 Outgoing::NodeStatus { to, number, store } => {
-                    self.post(at, to, encode_node_status(number, NodeStatus::of(&store)));
+                    self.post(at, to, encode_node_status(number, NodeStatus::of(&store), 0));
                 }
             }
         }

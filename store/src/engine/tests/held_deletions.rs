@@ -594,7 +594,7 @@ fn approve_over_a_bad_link(alter: fn(&mut Vec<u8>)) -> Answer {
 #[test]
 fn a_decision_is_not_sent_to_an_older_node() {
     let answer = approve_over_a_bad_link(|bytes| {
-        let Ok(PeerMessage::Tell { told: PeerResponse::NodeStatus(status), .. }) =
+        let Ok(PeerMessage::Tell { told: PeerResponse::NodeStatus(status, _), .. }) =
             PeerMessage::read(bytes)
         else {
             panic!("no status")
