@@ -71,6 +71,7 @@ pub const ROUTES: &[Route] = &[
     script!("views/overview.js"),
     script!("views/problems.js"),
     script!("views/recent.js"),
+    script!("views/service.js"),
     script!("views/services.js"),
     script!("views/timeline.js"),
     page(

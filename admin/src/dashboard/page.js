@@ -11,6 +11,7 @@ import { filesView } from './views/files.js';
 import { folderCards } from './views/folders.js';
 import { heldView } from './views/held.js';
 import { overviewView } from './views/overview.js';
+import { serviceView } from './views/service.js';
 import { timelineView } from './views/timeline.js';
 
 const POLL_MS = 1000;
@@ -20,6 +21,7 @@ const TABS = { overview: 'Overview', files: 'Files', timeline: 'Timeline', decis
 /** @type {Record<string, {tab: string, open: () => View | Promise<View>} | undefined>} */
 const VIEWS = {
   overview: { tab: 'overview', open: overviewView },
+  service: { tab: 'overview', open: serviceView },
   files: { tab: 'files', open: filesView },
   file: { tab: 'files', open: fileView },
   compare: { tab: 'files', open: compareView },

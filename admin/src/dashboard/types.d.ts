@@ -40,11 +40,18 @@ interface Hook {
 
 interface Writer {
   directory: string; writer: string; is_service: boolean; is_running: boolean; standbys: string[];
-  state?: string | null; lag_ms?: Record<string, number>; service?: { name: string | null; directory: string; turns: Turn[] } | null;
+  state?: string | null; lag_ms?: Record<string, number>; service?: Service | null;
   unsent_ms?: number | null; cuts?: { pauses: number; median_pause_us: number } | null; pinned_cuts?: PinnedCut[];
 }
 interface PinnedCut { id: string; since_ms: number; files: number; lacks_room: boolean }
-interface Turn { node: string; cuts?: string; began_ms: number; ended_ms: number | null; end: string | Record<string, number> | null }
+interface Service { name: string | null; directory: string; turns: Turn[]; cut_runs: { first: number; last: number | null }[] }
+interface Turn {
+  node: string; cuts?: string; began_ms: number; ended_ms: number | null; end: string | Record<string, number> | null;
+  crashes: number; is_sent: boolean;
+}
+interface Condition { addresses: string[]; has_check: boolean; ailment: { text: string; is_failure: boolean } | null }
+interface Takeover { from: Turn; to: Turn; cut_ms: number | null; cause: string }
+interface ServiceStory { service: Service & { conditions: Record<string, Condition | undefined> }; takeovers: Takeover[] }
 
 interface Mirror { name: string; directory: string | null; served_by: string | null; behind: number | null; problem: string | null }
 

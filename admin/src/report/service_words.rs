@@ -100,6 +100,19 @@ pub fn takeover_headline(service: &str, takeover: &Takeover) -> String {
     format!("{service} moved from {} to {}", takeover.from.node, takeover.to.node)
 }
 
+/// Why a service was taken over.
+#[must_use]
+pub fn takeover_cause(Takeover { from, ailment, .. }: &Takeover) -> String {
+    let former = &from.node;
+    match (from.end, ailment) {
+        (Some(TurnEnd::Lost), _) => format!(
+            "{former} stopped answering: the host, its network, its daemon or its supervisor failed"
+        ),
+        (_, Some(text)) => format!("{former} gave the service up, and reported: \"{text}\""),
+        _ => format!("on {former} it {}", turn_words(from)),
+    }
+}
+
 /// A takeover in three sentences: what happened, why, and what is missing. `time` writes a moment.
 #[must_use]
 pub fn takeover_words(
@@ -107,15 +120,8 @@ pub fn takeover_words(
     takeover: &Takeover,
     time: impl Fn(u64) -> String,
 ) -> [String; 3] {
-    let Takeover { from, to, ailment, cut_ms } = takeover;
+    let Takeover { from, to, cut_ms, .. } = takeover;
     let (former, present) = (&from.node, &to.node);
-    let cause = match (from.end, ailment) {
-        (Some(TurnEnd::Lost), _) => format!(
-            "{former} stopped answering: the host, its network, its daemon or its supervisor failed"
-        ),
-        (_, Some(text)) => format!("{former} gave the service up, and reported: \"{text}\""),
-        _ => format!("on {former} it {}", turn_words(from)),
-    };
     let survived = match (from.cuts, cut_ms) {
         (CutMode::On, Some(ms)) => format!("the data of the cut of {}", time(*ms)),
         (CutMode::On, None) => format!("the data of the last cut from {former}"),
@@ -133,7 +139,7 @@ pub fn takeover_words(
         "{present} took over the service {service} from {former} at {}.",
         time(to.began_ms)
     );
-    [event, format!("Cause: {cause}."), data]
+    [event, format!("Cause: {}.", takeover_cause(takeover)), data]
 }
 
 /// What is wrong with a service on a host.

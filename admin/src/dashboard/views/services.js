@@ -1,8 +1,10 @@
 // The services of a folder: where each runs, its standbys, and its latest moves.
 
 import { actionButton } from '../actions.js';
+import { link } from '../address.js';
+import { folder } from '../api.js';
 import { badge, row, titledTable } from '../dom.js';
-import { duration, time } from '../text.js';
+import { duration, pathText, time } from '../text.js';
 
 const MOVES_MAX = 6;
 
@@ -15,26 +17,32 @@ const ENDS = {
   released: ['handed over'],
   failed: ['failed', 'bad'],
   'failed-to-start': ['failed to start', 'bad'],
-  lost: ['lost its lock', 'warn'],
+  lost: ['stopped answering', 'warn'],
 };
 
 /** @param {Writer} writer */
-const label = ({ service, directory }) => service?.name ?? directory;
+export const label = ({ service, directory }) => service?.name ?? directory;
+
+/** Whether its past consists of cuts. @param {Writer} writer */
+export const usesCuts = ({ service }) => service?.cut_runs.at(-1)?.last === null;
+
+/** A link to its page, if it has one that the visitor may see. @param {Writer} writer @param {string} text */
+export const serviceLink = ({ service }, text) => (service && folder().rights !== 'none' ? link(text, 'service', { path: pathText(service.directory) }) : text);
 
 /** A cluster whose upgrade is not finished knows only the lock. @param {Writer} writer */
-function serviceState({ is_service: isService, is_running: isRunning, standbys, state }) {
+export function serviceState({ is_service: isService, is_running: isRunning, standbys, state }) {
   if (!isService) return '–';
   const word = state ?? (isRunning ? 'running' : 'down');
   return word === 'running' && standbys.length === 0 ? badge('no standby', 'warn') : badge(word, TONES[word]);
 }
 
 /** @param {Writer} writer */
-function standbyWords({ standbys, lag_ms: lags = {} }) {
+export function standbyWords({ standbys, lag_ms: lags = {} }) {
   return standbys.map((node) => (lags[node] >= 1000 ? `${node} (${duration(lags[node])} behind)` : node)).join(', ') || '–';
 }
 
 /** @param {Writer} writer */
-function cutWords({ is_running: isRunning, service, cuts, unsent_ms: lag }) {
+export function cutWords({ is_running: isRunning, service, cuts, unsent_ms: lag }) {
   const mode = (isRunning && service?.turns.at(-1)?.cuts) || '–';
   if (mode === 'failed') return badge(mode, 'bad');
   if (mode !== 'on' || !cuts?.pauses) return mode;
@@ -42,7 +50,7 @@ function cutWords({ is_running: isRunning, service, cuts, unsent_ms: lag }) {
 }
 
 /** @param {Writer} writer */
-function moveButtons(writer) {
+export function moveButtons(writer) {
   return writer.state === 'running' && row(...writer.standbys.map((node) => actionButton(`Move to ${node}`, {
     title: `Move ${label(writer)} to ${node}`,
     text: `The service stops on ${writer.writer}, and starts on ${node} with all its data. If its changes cannot be sent, it stays where it is.`,
@@ -53,12 +61,12 @@ function moveButtons(writer) {
 
 /** @param {Status} status */
 export function writersTable({ writers = [] }) {
-  const rows = writers.map((it) => [it.directory, serviceState(it), it.writer, standbyWords(it), cutWords(it), moveButtons(it)]);
+  const rows = writers.map((it) => [serviceLink(it, it.directory), serviceState(it), it.writer, standbyWords(it), cutWords(it), moveButtons(it)]);
   return titledTable('Services and writers', { Directory: 'name', Service: '', Writer: 'labelled', Standby: 'long labelled', Cuts: 'labelled', Actions: 'long' }, rows);
 }
 
 /** @param {NonNullable<Turn['end']>} end */
-function endBadge(end) {
+export function endBadge(end) {
   const kind = typeof end === 'string' ? end : Object.keys(end)[0];
   const [words, tone] = ENDS[kind] ?? [kind];
   return badge(words, tone);

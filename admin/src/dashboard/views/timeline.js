@@ -6,6 +6,7 @@ import { changes, folder, snapshots } from '../api.js';
 import { badge, button, disclosure, failure, fill, make, note, notice, refill, select, titleBar } from '../dom.js';
 import { ChangeGroups, REPEATS_MAX, isBusy } from '../groups.js';
 import { changeWords, counted, number, pathText, sum, time, timeBeside } from '../text.js';
+import { label, serviceLink, usesCuts } from './services.js';
 
 /** How many rows of a group are shown at once, and how many on request. */
 const SHOWN_MAX = 5;
@@ -97,6 +98,29 @@ function groupItem(group, history, path, loadRest) {
   );
 }
 
+/**
+ * Takes the cuts of a service out of the groups, and returns one item for them: its files belong together, so none of their
+ * changes can be undone by itself. Its restores stay.
+ * @param {Writer} writer @param {Group[]} groups
+ */
+function takeCuts(writer, groups) {
+  const directory = writer.service?.directory;
+  /** @type {Span[]} */
+  const taken = [];
+  for (const { rows } of groups) {
+    for (const [key, span] of rows) {
+      const isInside = directory === '' || `${span.newest.path}/`.startsWith(`${directory}/`);
+      if (isInside && !span.newest.job && rows.delete(key)) taken.push(span);
+    }
+  }
+  if (taken.length === 0) return [];
+  const { index, wall_ms: ms } = taken.map((it) => it.newest).reduce((one, other) => (other.index > one.index ? other : one));
+  const since = taken.reduce((earliest, it) => Math.min(earliest, it.oldest.wall_ms), ms);
+  const title = make('h2', {}, `Service ${label(writer)} changed ${counted(new Set(taken.map((it) => it.newest.path)).size, 'item')}`);
+  const bar = titleBar(make('div', {}, title, note(`${time(ms)}, in cuts since ${timeBeside(since, ms)}`)), serviceLink(writer, 'Turns and moments to restore'));
+  return [{ index, item: make('li', { class: 'card' }, bar) }];
+}
+
 /** @param {Snapshot} snapshot @param {string} path */
 function snapshotItem({ name, index, wall_ms: ms }, path) {
   const bar = titleBar(
@@ -138,8 +162,9 @@ export async function timelineView() {
     /** @param {Group} group */
     const loadRest = (group) => after && group === groups.at(-1) && history.mayGrow(group) && button('Load the rest', more);
     const items = [
+      ...(folder().status.writers ?? []).filter(usesCuts).flatMap((it) => takeCuts(it, groups)),
       ...marks.filter((it) => !after || it.index >= oldestIndex).map((it) => ({ index: it.index, item: snapshotItem(it, path) })),
-      ...groups.map((it) => ({ index: it.newest.index, item: groupItem(it, history, path, loadRest(it)) })),
+      ...groups.filter((it) => it.rows.size > 0).map((it) => ({ index: it.newest.index, item: groupItem(it, history, path, loadRest(it)) })),
     ];
     fill(list, ...items.sort((one, other) => other.index - one.index).map((it) => it.item));
     if (items.length === 0) fill(end, notice('No changes are recorded.'));

@@ -9,6 +9,7 @@ mod daemons;
 mod held;
 mod perform;
 mod request;
+mod services;
 mod shortlist;
 mod tool;
 mod walks;
@@ -102,6 +103,7 @@ impl Dashboard {
                 return Ok(Answer { status: Status::Ok, media: JSON, body });
             }
             FolderRequest::Totals => json!(self.totals.of(daemon)?),
+            FolderRequest::Services => services::list(daemon)?,
             FolderRequest::Search(query, name) => walks::search(daemon, query, &name)?,
             FolderRequest::Diff(sides) => contents::diff(daemon, sides)?,
             FolderRequest::Download(content) => {

@@ -22,6 +22,8 @@ pub enum FolderRequest {
     Status,
     /// The number and size of its files.
     Totals,
+    /// Its services, with their takeovers.
+    Services,
     /// A line of the admin protocol that only reads.
     Query(String),
     /// The entries of a tree whose names contain a text.
@@ -49,6 +51,7 @@ impl FolderRequest {
         Ok(match (route, method == Method::Post) {
             ("/status", false) => Self::Status,
             ("/totals", false) => Self::Totals,
+            ("/services", false) => Self::Services,
             ("/query", false) => {
                 // The node's own state can be read without a majority.
                 let line = format!("LOCAL {}", query.required::<String>("request")?.trim());
@@ -86,6 +89,7 @@ impl FolderRequest {
         match self {
             Self::Status => Rights::None,
             Self::Totals
+            | Self::Services
             | Self::Query(_)
             | Self::Search(..)
             | Self::Diff(_)

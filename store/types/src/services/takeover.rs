@@ -1,12 +1,10 @@
 //! Finds the moves of a service that nobody has ordered.
 
-use serde::Serialize;
-
 use super::{ListedService, Turn, TurnDetails, TurnEnd, TurnPhase};
 use crate::cuts::CutMode;
 
 /// A service has started on another host, without an order or without its last changes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Takeover {
     /// The turn in which it last ran before.
     pub from: Turn,

@@ -28,7 +28,7 @@ fn assert_answers(browser: &Browser, folder: &Cluster, reading: u16, acting: u16
         folder.daemon(0).admin_address(),
         report.cluster_id
     );
-    for route in ["query", "totals", "search", "diff", "download", "compare"] {
+    for route in ["query", "totals", "services", "search", "diff", "download", "compare"] {
         assert_eq!(status(browser, "GET", &format!("{route}?{query}")), reading, "{route}");
     }
     let no_such_hold = if reading == 200 { 409 } else { reading };

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod ailing;
+mod alerts;
 mod cuts;
 mod jobs;
 mod late_writes;

@@ -77,3 +77,25 @@ fn a_stuck_file_elsewhere_fails_neither_a_flush_nor_a_wait_for_a_path() {
         cluster.assert_prints(0, &words, 64, &[]);
     }
 }
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn sync_waits_for_a_hook_that_was_written_by_hand_and_never_started() {
+    let cluster = Cluster::start(1);
+    let mut runner = pickbox_tests::cluster::HookRunner::new(&cluster, 0);
+    let (folder, address) = (cluster.folder(0).display(), runner.address().to_owned());
+    std::fs::create_dir(runner.directory()).unwrap();
+    let text =
+        format!("folder = '{folder}'\naddr = '{address}'\non = '.'\ncommand = ['/bin/true']\n");
+    std::fs::write(runner.directory().join("site.toml"), text).unwrap();
+    let sync = |mut command: std::process::Command, seconds| {
+        command
+            .args(["sync", "--hooks", "--addr", &address, "--timeout", seconds])
+            .output()
+            .unwrap()
+    };
+    let failure = String::from_utf8(sync(runner.command(), "1").stderr).unwrap();
+    assert!(failure.contains("hook site is pending, and has not succeeded yet"), "{failure}");
+    runner.start();
+    assert!(sync(runner.command(), "60").status.success());
+}

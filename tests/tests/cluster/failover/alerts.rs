@@ -1,0 +1,183 @@
+//! What the admin learns of a takeover, and how many mails an incident causes.
+
+use std::fs;
+use std::process::Child;
+
+use pickbox_tests::cluster::{Browser, Cluster, HookRunner, free_pair};
+use pickbox_tests::needs::lacks;
+
+use super::services::{await_service, own, stop};
+use crate::locks::await_file;
+
+const ONCE: [&str; 3] = ["--once-per-cluster", "--quiet-time", "5s"];
+
+/// Starts a hook on a node. It adds each alert to the file `name`, unless the file `broken-NODE` exists.
+fn alert(cluster: &Cluster, node: usize, name: &str, flags: &[&str]) -> HookRunner {
+    let (mut runner, top) = (HookRunner::new(cluster, node), cluster.root().display());
+    let script =
+        format!(r#"cd {top}; [ ! -e broken-$PICKBOX_NODE ] && printf '%s\f' "$(cat)" >>{name}"#);
+    runner.add(&[&[name, "--on-status"], flags, &["--", "sh", "-c", &script]].concat());
+    runner.start();
+    runner
+}
+
+fn alerts_everywhere(cluster: &Cluster) -> [HookRunner; 3] {
+    let runners = [0, 1, 2].map(|node| alert(cluster, node, "once", &ONCE));
+    cluster.await_that("the hooks are idle", |it| {
+        it.pickbox(0, &["status"]).0.matches(" idle ").count() == 3
+    });
+    runners
+}
+
+fn mails(cluster: &Cluster, name: &str) -> Vec<String> {
+    let text = fs::read_to_string(cluster.root().join(name)).unwrap_or_default();
+    text.split_terminator('\x0c').map(str::to_owned).collect()
+}
+
+/// Waits for a mail whose subject has these words, and returns all mails.
+fn await_mail(cluster: &Cluster, name: &str, words: &str) -> Vec<String> {
+    let has_words = |mail: &String| mail.lines().take(1).any(|it| it.contains(words));
+    cluster.await_that(words, |it| mails(it, name).iter().any(has_words));
+    mails(cluster, name)
+}
+
+/// The service on node3, with standbys on the others.
+fn service(cluster: &Cluster, flags: &str) -> [Child; 3] {
+    let flags = format!("--ttl 4 {flags}");
+    let writer = own(cluster, 2, &flags, "exec sleep 600");
+    cluster.await_content("app/turns", "2\n");
+    let [first, second] = [0, 1].map(|node| own(cluster, node, &flags, "exec sleep 600"));
+    await_service(cluster, "node3", &["node1", "node2"]);
+    [first, second, writer]
+}
+
+fn crash(cluster: &mut Cluster, owner: &mut Child) {
+    cluster.kill(2);
+    owner.kill().unwrap();
+    owner.wait().unwrap();
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_crash_is_one_alert_that_names_the_takeover_and_one_all_clear() {
+    let mut cluster = Cluster::start(3);
+    let mut owners = service(&cluster, "");
+    let mut runners = alerts_everywhere(&cluster);
+    runners[2].kill();
+    crash(&mut cluster, &mut owners[2]);
+    let first =
+        await_mail(&cluster, "once", "DEGRADED (was OK); app moved from node3 to node").remove(0);
+    for words in
+        ["Cause: node3 stopped answering", "has the data of the cut of 20", "discarded/writer"]
+    {
+        assert!(first.contains(words), "{first}");
+    }
+    cluster.restart(2);
+    runners[2].start();
+    owners[2] = own(&cluster, 2, "", "exec sleep 600");
+    let all = await_mail(&cluster, "once", ": OK (was DEGRADED)");
+    assert_eq!(all.len(), 2, "{all:#?}");
+    owners.into_iter().rev().for_each(stop);
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_hook_without_the_flag_learns_why_a_writer_gave_its_service_up() {
+    let cluster = Cluster::start(3);
+    let sick = cluster.root().join("sick");
+    let owners = service(&cluster, "");
+    // With this quiet time, only the takeover is news.
+    let runner = alert(&cluster, 0, "each", &["--quiet-time", "1h"]);
+    assert_eq!(runner.hook(&["run", "each"]).1, Some(0));
+    cluster.assert_prints(0, &["service", "move", "app", "node1"], 0, &[]);
+    let [first, second, third] = owners;
+    stop(third);
+    let check = format!("--check 'test ! -e {}'", sick.display());
+    let third = own(&cluster, 2, &check, "touch runs; exec sleep 600");
+    await_service(&cluster, "node1", &["node2", "node3"]);
+    cluster.assert_prints(0, &["service", "move", "app", "node3"], 0, &[]);
+    await_file(&cluster, "runs");
+    fs::write(sick, "").unwrap();
+    cluster.await_that("the failing check", |it| !it.problems(0).unwrap_or_default().is_empty());
+    cluster.assert_prints(0, &["service", "move", "app", "node2"], 0, &[]);
+    let all = await_mail(&cluster, "each", "app moved from node3 to node2");
+    assert_eq!(all.len(), 2, "{all:#?}");
+    assert!(
+        all[1].contains("reported: \"its check") && all[1].contains("No writes are missing"),
+        "{}",
+        all[1]
+    );
+    [first, third, second].into_iter().for_each(stop);
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_stop_on_purpose_waits_and_another_host_sends_what_one_cannot() {
+    let mut cluster = Cluster::start(3);
+    let _runners = alerts_everywhere(&cluster);
+    cluster.terminate(2);
+    // The stop began first, so it would have caused the first mail if it counted as much as the pause.
+    cluster.await_problems(&[0, 1], &["unreachable,member=node3"]);
+    fs::write(cluster.root().join("broken-node1"), "").unwrap();
+    assert!(cluster.ask(0, "HOOK ALERTS").unwrap().contains(r#""stopped":["node3"]"#));
+    cluster.assert_prints(1, &["pause"], 0, &[]);
+    let all = await_mail(&cluster, "once", "on node2: DEGRADED (was OK)");
+    assert!(all[0].contains("node2: paused"), "{all:#?}");
+    cluster.restart(2);
+    cluster.await_that("the return", |it| {
+        it.ask(0, "HOOK ALERTS").unwrap().contains(r#""stopped":[]"#)
+    });
+    assert_eq!(mails(&cluster, "once").len(), 1);
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_host_without_a_majority_speaks_for_itself() {
+    let mut cluster = Cluster::start(3);
+    let mut runners = alerts_everywhere(&cluster);
+    for node in [1, 2] {
+        runners[node].kill();
+        cluster.kill(node);
+    }
+    await_mail(&cluster, "once", "on node1: NO-QUORUM (was OK)");
+    for node in [1, 2] {
+        cluster.restart(node);
+        runners[node].start();
+    }
+    assert_eq!(await_mail(&cluster, "once", ": OK (was NO-QUORUM)").len(), 2);
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn the_dashboard_tells_the_story_of_a_service() {
+    if lacks(&["chromedriver"]) {
+        return;
+    }
+    let (port, _) = free_pair();
+    let mut cluster = Cluster::start_with(3, &[&format!("--dashboard-port={port}")]);
+    let [first, second, mut third] = service(&cluster, "--check true");
+    cluster.assert_prints(0, &["snapshot", "create", "before"], 0, &[]);
+    crash(&mut cluster, &mut third);
+    let browser = Browser::start(&[]);
+    browser.open(&format!("http://localhost:{port}/#/folders"));
+    browser.await_that("/Service app on node[12]/.test(document.body.innerText)");
+    browser.picture("folders-with-service");
+    let id = cluster.status(0).unwrap().cluster_id;
+    browser.open(&format!("http://localhost:{port}/#/timeline?folder={}", &id[..8]));
+    browser.await_text("Service app changed ");
+    browser.await_that("!document.querySelector('.timeline').innerText.includes('app/turns')");
+    browser.picture("timeline-with-service");
+    browser.await_that("(document.querySelector('a[href^=\"#/service\"]').click(), true)");
+    for words in [
+        "node3 stopped answering",
+        "went on from the cut of",
+        "passes",
+        "Snapshot before",
+        "Kept cut",
+    ] {
+        browser.await_text(words);
+    }
+    browser.picture("service");
+    stop(first);
+    stop(second);
+}
