@@ -6,7 +6,7 @@ use pickbox_types::service_lag::{
 };
 use pickbox_types::writers::WriterStatus;
 
-use crate::report::node_report::NodeReport;
+use crate::report::node_report::{NodeReport, Reached};
 use crate::report::problems::{Problem, ProblemKind, of_cuts};
 use crate::report::status::StatusReport;
 
@@ -39,7 +39,7 @@ fn judge(status: &mut WriterStatus, nodes: &[NodeReport]) -> Vec<Problem> {
         let is_host = status.standbys.contains(name)
             || status.service.as_ref().is_some_and(|it| it.hosts.contains_key(name));
         let Some(own) = progress(node, status) else { continue };
-        if !is_host || *name == status.writer {
+        if !is_host || *name == status.writer || node.reached == Reached::No {
             continue;
         }
         let lag_ms = writer.map_or(own.lag_ms, |writer| own.behind_ms(writer));

@@ -80,7 +80,7 @@ impl Node for FakeNode {
             Request::Flush { .. } => ticket.answer(Ok(Reply::UpTo { index: 7 })),
             Request::Services(_) => ticket.answer(Ok(Reply::Services(Vec::new()))),
             Request::Alerts => {
-                ticket.answer(Ok(Reply::Alerts(pickbox_types::alert_board::AlertBoard::default())))
+                ticket.answer(Ok(Reply::Alerts(pickbox_types::alert_board::AlertBoard::default())));
             }
             Request::Rules(_) => ticket.answer(Ok(Reply::Rules(Vec::new()))),
             Request::Forget(..) => ticket.answer(Ok(Reply::Forgotten(Box::default()))),

@@ -12,7 +12,9 @@ pub(super) fn lines(bytes: &[u8]) {
 }
 
 /// The requests of the programs that run beside a node.
-const REPORTS: [&str; 3] = [
+const REPORTS: [&str; 5] = [
+    "HOOK ALERTS",
+    r#"HOOK SENT {"hook":"a","is_open":true,"conflicts":0,"facts":[7]}"#,
     r#"SERVICE CHANGE {"directory":"a/b","action":{"report":[7,{"crashed":2}]}}"#,
     r#"SERVICE PAUSE {"directory":"a","token":7,"step":{"paused":{"number":1,"open":[{"ino":9,"access":"maps"}]}}}"#,
     r#"HOOK SET {"name":"a","path":"b\u0000e9","failure":{"step":"check","index":7,"count":1,"text":"c"}}"#,
@@ -81,7 +83,6 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         "TOKEN REVOKE 0123456789abcdef".to_owned(),
         "ROTATE_KEY".to_owned(),
         "WAIT 7 all timeout 5 path a b".to_owned(),
-        "HOOK ALERTS".to_owned(), r#"HOOK SENT {"hook":"a","is_open":true,"conflicts":0,"facts":[7]}"#.to_owned(),
         "HOOK CLEAR a".to_owned(), "HOOK FORGET a node2".to_owned(),
         "AUTH a-secret-of-sixteen".to_owned(),
         "SESSION".to_owned(),

@@ -81,7 +81,7 @@ impl Message {
         let mut command = launcher.command();
         command.envs(self.variables.clone());
         journal.show_state(HookState::Running);
-        let mut record = RunRecord::begin(0, harmless(&self.subject).to_string(), request);
+        let mut record = RunRecord::begin(0, harmless(&self.subject), request);
         let text = format!("{}\n\n{}\n", self.subject, self.lines.join("\n"));
         let finished = launcher.run(command, harmless(&text).as_bytes(), None);
         record.print(&finished.output);
