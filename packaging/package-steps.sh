@@ -19,7 +19,7 @@ raise_inotify_limits() {
 restart_running_services() {
   # A leader hands leadership over before it stops. A node that waits for others does not hold up the upgrade.
   timeout 60 "$1" try-restart pickboxd.service 'pickboxd@*.service' >/dev/null ||
-    echo "pickbox: a node is not ready yet; see: systemctl status 'pickboxd*'" >&2
+    echo "pickbox: a host is not ready yet; see: systemctl status 'pickboxd*'" >&2
   timeout 60 "$1" try-restart 'pickbox-mirror@*.service' >/dev/null || true
   "$1" try-restart pickbox-hooks.service >/dev/null || true
 }

@@ -82,7 +82,7 @@ pub const ROUTES: &[Route] = &[
     ),
     Route {
         path: "/api/cluster",
-        about: "the output of STATUS json on this node",
+        about: "the output of STATUS json on this host",
         act: Act::Ask { ask: ask_cluster, render: cluster_json },
     },
     Route {

@@ -199,7 +199,7 @@ fn who_comes_from_elsewhere_says_the_token_first() {
             assert_eq!(answer.lines().count(), 1, "{answer}");
         }
         let wrong = exchange(address, b"AUTH correct-horse-batterx\nREMOVE node1\n");
-        assert_eq!(wrong, "ERROR denied: wrong admin token for this node\n");
+        assert_eq!(wrong, "ERROR denied: wrong admin token for this daemon\n");
         let target =
             Target { address: Address::Tcp(address), token: Some(Secret::new(SECRET).unwrap()) };
         assert!(ask(&target, "REMOVE node1", PATIENCE).unwrap().starts_with("OK member"));
@@ -225,7 +225,7 @@ fn who_guesses_the_token_is_not_listened_to() {
     with_remote(Limits::default(), |address| {
         for _ in 0..10 {
             let answer = exchange(address, b"AUTH 0123456789abcdef\n");
-            assert_eq!(answer, "ERROR denied: wrong admin token for this node\n");
+            assert_eq!(answer, "ERROR denied: wrong admin token for this daemon\n");
         }
         let answer = exchange(address, b"AUTH correct-horse-battery\nSTATUS\n");
         assert!(answer.starts_with("ERROR denied: too many wrong tokens"), "{answer}");
@@ -392,7 +392,10 @@ fn another_user_may_say_the_token_too() {
     });
     with_server(Limits::default(), |address, _| {
         let answer = exchange(address, b"AUTH correct-horse-battery\n");
-        assert!(answer.starts_with("ERROR unsupported: this node has no admin token"), "{answer}");
+        assert!(
+            answer.starts_with("ERROR unsupported: this daemon has no admin token"),
+            "{answer}"
+        );
     });
 }
 

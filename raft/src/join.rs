@@ -143,8 +143,8 @@ impl std::fmt::Display for JoinError {
             }
             Self::Unverified(address) => write!(
                 f,
-                "the node at {address} runs on another host or as another user, so a join \
-                 token is required: run `pickbox token create` on a member, save its output \
+                "the daemon at {address} runs on another host or as another user, so a join \
+                 token is required: run `pickbox token create` on a host of the cluster, save its output \
                  in a file on this host, and start with --join {} --token-file FILE",
                 shell_word(address)
             ),
@@ -154,15 +154,15 @@ impl std::fmt::Display for JoinError {
             }
             Self::WrongCluster { address, cluster } => write!(
                 f,
-                "{address} refused the request: {}. This node's state, folder or join token \
+                "{address} refused the request: {}. This host's state, folder or join token \
                  belongs to another cluster. To use the folder with the cluster at that \
-                 address, move this node's state directory away, if it has one, and start \
+                 address, move this host's state directory away, if it has one, and start \
                  once with --accept-folder",
                 HandshakeRefusal::WrongCluster { ours: *cluster }
             ),
             Self::OtherPort(at) => {
-                write!(f, "{at} answers, but is not the peer port of a node")?;
-                f.write_str(": `pickbox member list` shows the addresses of all members")?;
+                write!(f, "{at} answers, but is not the peer port of a daemon")?;
+                f.write_str(": `pickbox member list` shows the addresses of all hosts")?;
                 // The answer does not show which of its other ports this is.
                 let of_admin = at.port().checked_sub(ADMIN_PORT_ABOVE).filter(|port| *port > 0);
                 let of_metrics = at.port().checked_add(MONITOR_PORT_BELOW);
@@ -179,11 +179,11 @@ impl std::fmt::Display for JoinError {
             }
             Self::Loopback(own) => write!(
                 f,
-                "this node listens on loopback only, where other hosts cannot reach it: add --host {own}. The join \
+                "this host listens on loopback only, where other hosts cannot reach it: add --host {own}. The join \
                  token is still valid"
             ),
-            Self::NobodyToAsk => f.write_str("no member is known to send the join request to"),
-            Self::Cancelled => f.write_str("the daemon was stopped before the node had joined"),
+            Self::NobodyToAsk => f.write_str("no host is known to send the join request to"),
+            Self::Cancelled => f.write_str("the daemon was stopped before the host had joined"),
         }
     }
 }
@@ -228,7 +228,7 @@ pub fn join(options: &JoinOptions, cancelled: &AtomicBool) -> Result<Joined, Joi
                 "check that pickboxd is running there, that this is its --port, and that no \
                  firewall blocks it"
             }
-            Err(_) => "if this node was a member before, check that --data-dir is unchanged",
+            Err(_) => "if this host was a member before, check that --data-dir is unchanged",
             Ok(_) => "if this lasts, run `pickbox status` on that host",
         };
         let reason = match answer {

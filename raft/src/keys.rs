@@ -65,8 +65,8 @@ impl fmt::Display for KeyError {
             ),
             Self::Missing => write!(
                 f,
-                "the file {PATH:?} is missing, and the other members cannot authenticate \
-                 this node without it: restore it from a backup, or rejoin with --join \
+                "the file {PATH:?} is missing, and the other hosts cannot authenticate \
+                 this host without it: restore it from a backup, or rejoin with --join \
                  HOST:PORT --rejoin --token-file FILE"
             ),
             Self::Random(error) => error.fmt(f),

@@ -177,7 +177,7 @@ impl fmt::Display for Error {
             Self::Listen { address, .. } => write!(f, "cannot listen at {address}"),
             Self::NoState => write!(
                 f,
-                "this node has no state yet: pass --bootstrap to create a cluster, or --join \
+                "this host has no state yet: pass --bootstrap to create a cluster, or --join \
                  to join one"
             ),
             Self::OtherName { found, wanted } => {
@@ -349,7 +349,7 @@ fn recall_or_begin<D: Disk + Clone>(
         return Err(Error::OtherName { found, wanted });
     }
     if !matches!(options.start, Start::Existing) {
-        log::info!("this node already has state, so it neither creates nor joins a cluster");
+        log::info!("this host already has state, so it neither creates nor joins a cluster");
     }
     let mut restored = Restored::default();
     match Wal::open(options.disk.clone(), wal_options, &mut |op| restored.replay(op)) {

@@ -69,7 +69,7 @@ impl Notices {
         if !std::mem::replace(&mut self.said_folding, true) {
             warn!(
                 "event=case_folding path=\"{}\" consequence=\"the directory is \
-                 case-insensitive, so it cannot hold files from other nodes whose names \
+                 case-insensitive, so it cannot hold files from other hosts whose names \
                  differ only in case\"",
                 dir.path()
             );
@@ -114,7 +114,7 @@ impl Notices {
             let path = if path.is_root() { "the folder".to_owned() } else { path.to_string() };
             lines.push(format!(
                 "{path}: is case-insensitive ({} such directories), so it cannot hold files \
-                 from other nodes whose names differ only in case",
+                 from other hosts whose names differ only in case",
                 folding.len()
             ));
         }

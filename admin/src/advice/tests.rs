@@ -29,7 +29,10 @@ fn a_command_gets_the_folder_of_the_host_that_it_is_for() {
         ("`pickbox resume` on node2.", "`pickbox resume --folder node2@01234567` on node2."),
         ("`pickbox status` there", "`pickbox status --folder node3@01234567` there"),
         ("`pickbox scrub`", "`pickbox scrub --folder node3@01234567`"),
-        ("`pickbox mirrors` on a member", "`pickbox mirrors --folder 01234567` on a member"),
+        (
+            "`pickbox mirrors` on a host of the cluster",
+            "`pickbox mirrors --folder 01234567` on a host of the cluster",
+        ),
         ("`pickbox export ./a > b`", "`pickbox export '/srv/my site/a' HERE > b`"),
         ("`pickbox rm 'a && b' && pickbox ls`", "`pickbox rm 'a && b' HERE && pickbox ls HERE`"),
         ("`pickbox ls '/srv/my site/a'` on each", "`pickbox ls ./a --folder 01234567` on each"),

@@ -70,7 +70,7 @@ fn parse_open(rest: &[u8], freshness: Freshness) -> Result<FileCommand, Refusal>
         return Err(bad("create and exclusive need a mode that writes (w, rw or a)"));
     }
     if mode != Mode::Read && freshness == Freshness::Local {
-        return Err(bad("LOCAL works only for reading: a change needs a majority of the nodes"));
+        return Err(bad("LOCAL works only for reading: a change needs a majority of the hosts"));
     }
     Ok(FileCommand::Open { path, mode, create, exclusive, freshness })
 }

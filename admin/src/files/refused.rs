@@ -9,7 +9,7 @@ use crate::protocol::refusal::{Code, Refusal};
 use pickbox_types::past::PastRefusal;
 use pickbox_types::snapshots::SnapshotRefusal;
 
-const KEYS_NEED_UPGRADE: &str = "keys for jobs need the format of version 0.3.0: upgrade all nodes, then run \
+const KEYS_NEED_UPGRADE: &str = "keys for jobs need the format of version 0.3.0: upgrade all hosts, then run \
                                  `pickbox finish-upgrade`";
 
 /// The refusal as a client sees it.
@@ -72,7 +72,7 @@ pub(super) fn refused(why: FileRefusal) -> Refusal {
         FileRefusal::TooMuch => (
             Code::TooMany,
             "the request is too large for one step, or too many writes are in progress on \
-             this node: `pickbox put` the files one by one, or try again later; nothing was changed"
+             this host: `pickbox put` the files one by one, or try again later; nothing was changed"
                 .to_owned(),
         ),
     };

@@ -278,7 +278,7 @@ impl FileSession {
         let Some(task) = self.task.take() else {
             return Next::End(Refusal::new(
                 Code::Unknown,
-                "internal error: the node answered a request that is not pending",
+                "internal error: the daemon answered a request that is not pending",
             ));
         };
         let result = result.and_then(|reply| match reply {
@@ -352,7 +352,7 @@ impl FileSession {
                 Next::Send(watch_lines(changes, upto))
             }
             (task, _) => {
-                let text = "internal error: the node gave an unexpected answer";
+                let text = "internal error: the daemon gave an unexpected answer";
                 self.fail(task, Refusal::new(Code::Unsupported, text))
             }
         }

@@ -32,9 +32,9 @@ pub enum Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Io(error) => write!(f, "the connection to the node failed: {error}"),
+            Self::Io(error) => write!(f, "the connection to the daemon failed: {error}"),
             Self::Refused(why) => why.fmt(f),
-            Self::Unexpected => f.write_str("the answer of the node does not fit the request"),
+            Self::Unexpected => f.write_str("the answer of the daemon does not fit the request"),
         }
     }
 }

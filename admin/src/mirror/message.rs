@@ -280,12 +280,12 @@ pub enum FeedRefusal {
 impl fmt::Display for FeedRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Invalid => "the node did not understand the request",
-            Self::Behind => "the node is behind this mirror, or cut off from the other nodes",
-            Self::TooEarly => "the node no longer serves that state of the directory",
-            Self::NotFound => "the node has no such file in that state of the directory",
-            Self::Unavailable => "the node cannot get the content of a file from any node",
-            Self::Busy => "the node is busy, starting or stopping",
+            Self::Invalid => "the daemon did not understand the request",
+            Self::Behind => "the host is behind this mirror, or cut off from the others",
+            Self::TooEarly => "the host no longer serves that state of the directory",
+            Self::NotFound => "the host has no such file in that state of the directory",
+            Self::Unavailable => "the host cannot get the content of a file from any other",
+            Self::Busy => "the daemon is busy, starting or stopping",
         })
     }
 }

@@ -64,7 +64,7 @@ pub const METRICS: &[Metric] = &[
     counter(
         "files",
         "pickbox_files_replicated_total",
-        "File versions applied from the replicated log, from any node.",
+        "File versions applied from the replicated log, from any host.",
     ),
     counter(
         "deleted",
@@ -99,7 +99,7 @@ pub const METRICS: &[Metric] = &[
     counter(
         "digest_differences",
         "pickbox_digest_differences_total",
-        "Number of times another node had a different root digest at the same index.",
+        "Number of times another host had a different root digest at the same index.",
     ),
     counter(
         "space_shortages",
@@ -121,16 +121,16 @@ pub const METRICS: &[Metric] = &[
     counter(
         "elections",
         "pickbox_elections_total",
-        "Elections that this node started because it heard from no leader.",
+        "Elections that this host started because it heard from no leader.",
     ),
-    counter("leader_changes", "pickbox_leader_changes_total", "Leader changes seen by this node."),
+    counter("leader_changes", "pickbox_leader_changes_total", "Leader changes seen by this host."),
     counter(
         "refused_connections",
         "pickbox_refused_connections_total",
         "Refused connections on the peer port.",
     ),
-    counter("messages_sent", "pickbox_sent_messages_total", "Messages sent to other nodes."),
-    counter("bytes_sent", "pickbox_sent_bytes_total", "Bytes sent to other nodes."),
+    counter("messages_sent", "pickbox_sent_messages_total", "Messages sent to other hosts."),
+    counter("bytes_sent", "pickbox_sent_bytes_total", "Bytes sent to other hosts."),
     counter("wal_syncs", "pickbox_log_syncs_total", "Disk syncs of the replicated log."),
     counter("wal_bytes", "pickbox_log_written_bytes_total", "Bytes written to the replicated log."),
     counter(
@@ -153,7 +153,7 @@ pub const METRICS: &[Metric] = &[
         "pickbox_rotten_files_total",
         "Corrupt files found: their content changed while their size and times did not.",
     ),
-    gauge("transfers", "pickbox_transfers", "Large files being transferred to or from this node."),
+    gauge("transfers", "pickbox_transfers", "Large files being transferred to or from this host."),
     gauge(
         "transfer_bytes_left",
         "pickbox_transfer_remaining_bytes",
@@ -256,7 +256,7 @@ const REPORT_METRICS: &[ReportMetric] = &[
     ReportMetric {
         name: "pickbox_node_info",
         kind: MetricKind::Gauge,
-        help: "Always 1; the labels identify this node.",
+        help: "Always 1; the labels identify this host.",
         values: |report| {
             let StatusReport { node_id, cluster_id, version, .. } = report;
             let labels =
@@ -267,7 +267,7 @@ const REPORT_METRICS: &[ReportMetric] = &[
     ReportMetric {
         name: "pickbox_ready",
         kind: MetricKind::Gauge,
-        help: "Whether the node is an active member and has caught up.",
+        help: "Whether the host is an active member and has caught up.",
         values: |report| one(u64::from(report.unready().is_none())),
     },
     ReportMetric {
@@ -279,7 +279,7 @@ const REPORT_METRICS: &[ReportMetric] = &[
     ReportMetric {
         name: "pickbox_leads",
         kind: MetricKind::Gauge,
-        help: "Whether this node is the leader.",
+        help: "Whether this host is the leader.",
         values: |report| one(u64::from(report.leader_id.as_ref() == Some(&report.node_id))),
     },
     ReportMetric {
@@ -297,7 +297,7 @@ const REPORT_METRICS: &[ReportMetric] = &[
     ReportMetric {
         name: "pickbox_applied_index",
         kind: MetricKind::Gauge,
-        help: "Index of the last entry that this node has applied.",
+        help: "Index of the last entry that this host has applied.",
         values: |report| one(report.applied_index),
     },
     ReportMetric {
@@ -309,7 +309,7 @@ const REPORT_METRICS: &[ReportMetric] = &[
     ReportMetric {
         name: "pickbox_pending",
         kind: MetricKind::Gauge,
-        help: "Pending work on this node; if all parts are zero, the folder is up to date.",
+        help: "Pending work on this host; if all parts are zero, the folder is up to date.",
         values: |report| {
             let parts = report.pending_parts;
             let unread = u64::from(parts.unread_bytes > 0);
@@ -350,13 +350,13 @@ const REPORT_METRICS: &[ReportMetric] = &[
     ReportMetric {
         name: "pickbox_alarms",
         kind: MetricKind::Gauge,
-        help: "Alarms that this node raises; they are part of pickbox_problems.",
+        help: "Alarms that this host raises; they are part of pickbox_problems.",
         values: |report| one(wide(report.alarms.len())),
     },
     ReportMetric {
         name: "pickbox_member_connected",
         kind: MetricKind::Gauge,
-        help: "Whether this node is connected to the member.",
+        help: "Whether this host is connected to the member.",
         values: |report| {
             let members = report.members.iter();
             let value = |connected| Value::Count(u64::from(connected));
@@ -405,7 +405,7 @@ const REPORT_METRICS: &[ReportMetric] = &[
     ReportMetric {
         name: "pickbox_mirror_connected",
         kind: MetricKind::Gauge,
-        help: "Whether a node is serving the mirror.",
+        help: "Whether a host is serving the mirror.",
         values: |report| of_mirrors(report, |mirror| Some(u64::from(mirror.served_by.is_some()))),
     },
     ReportMetric {

@@ -32,7 +32,7 @@ pub const ROUTES: &[Route] = &[
     },
     Route {
         path: "/ready",
-        about: "200 if the node is an active member and has caught up, otherwise 503 with the reason",
+        about: "200 if the host is an active member and has caught up, otherwise 503 with the reason",
         act: Act::Ask { ask: status, render: ready },
     },
     Route {
@@ -42,7 +42,7 @@ pub const ROUTES: &[Route] = &[
     },
     Route {
         path: "/live",
-        about: "200 if the node is responding, otherwise 503",
+        about: "200 if the daemon is responding, otherwise 503",
         act: Act::Ask { ask: status, render: live },
     },
 ];
@@ -65,7 +65,7 @@ fn report(result: Result<Reply, Refusal>) -> Result<Box<StatusReport>, Answer> {
         Ok(Reply::Status(report)) => Ok(report),
         Ok(_) => Err(Answer::text(
             Status::Internal,
-            "internal error: the node gave an unexpected answer",
+            "internal error: the daemon gave an unexpected answer",
         )),
         Err(why) => Err(Answer::text(Status::Unavailable, &why.to_string())),
     }

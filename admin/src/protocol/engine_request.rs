@@ -275,7 +275,7 @@ pub fn refusal(answer: Answer) -> Refusal {
         Answer::Busy => busy(),
         Answer::NoQuorum => Refusal::new(
             Code::NoQuorum,
-            "there is no leader, because a majority of the voters cannot be reached or an \
+            "there is no leader, because a majority of the voting hosts cannot be reached or an \
              election is in progress: nothing was done; see `pickbox status` and try again",
         ),
         Answer::Unknown => Refusal::new(
@@ -285,8 +285,8 @@ pub fn refusal(answer: Answer) -> Refusal {
         ),
         Answer::NoSpace => Refusal::new(
             Code::NoSpace,
-            "the disk of this node is full or has no room for this file, so nothing was done: free \
-             some space or use another node",
+            "the disk of this host is full or has no room for this file, so nothing was done: free \
+             some space or use another host",
         ),
         Answer::Ignored(rule) => {
             Refusal::new(Code::Ignored, format!("the path is ignored by {rule}: nothing was done"))
@@ -328,7 +328,9 @@ pub fn refusal(answer: Answer) -> Refusal {
         Answer::Refused(other) => {
             Refusal::new(Code::BadRequest, format!("the path {other}: nothing was changed"))
         }
-        _ => Refusal::new(Code::Unsupported, "internal error: the node gave an unexpected answer"),
+        _ => {
+            Refusal::new(Code::Unsupported, "internal error: the daemon gave an unexpected answer")
+        }
     }
 }
 
@@ -348,13 +350,13 @@ fn barrier(answer: Answer) -> Result<Reply, Refusal> {
         Answer::TimedOut(why) => Refusal::new(Code::TimedOut, why),
         Answer::NoQuorum => Refusal::new(
             Code::NoQuorum,
-            "there is no leader, because a majority of the voters cannot be reached or an \
+            "there is no leader, because a majority of the voting hosts cannot be reached or an \
              election is in progress: local changes are kept, and will be committed when \
              there is a leader again",
         ),
         Answer::NoSpace => Refusal::new(
             Code::Blocked,
-            "the disk of this node is full: replication is stopped on this node until you \
+            "the disk of this host is full: replication is stopped on this host until you \
              free some space",
         ),
         Answer::Unavailable(why) => Refusal::new(Code::Stopping, why),
@@ -392,15 +394,15 @@ fn unread(answer: Answer) -> Refusal {
     match answer {
         Answer::NoQuorum => Refusal::new(
             Code::NoQuorum,
-            "the latest state cannot be confirmed with a majority of the voters: try again, \
-             or use another node; `pickbox log`, `cat` or `ls` with --local (in the protocol: LOCAL) \
-             reads this node's copy, which may be out of date",
+            "the latest state cannot be confirmed with a majority of the voting hosts: try again, \
+             or use another host; `pickbox log`, `cat` or `ls` with --local (in the protocol: LOCAL) \
+             reads this host's copy, which may be out of date",
         ),
         Answer::Behind => Refusal::new(
             Code::Busy,
-            "this node has not caught up with the cluster yet: try again, or use another \
-             node; `pickbox log`, `cat` or `ls` with --local (in the protocol: LOCAL) reads this \
-             node's copy, which may be out of date",
+            "this host has not caught up with the cluster yet: try again, or use another \
+             host; `pickbox log`, `cat` or `ls` with --local (in the protocol: LOCAL) reads this \
+             host's copy, which may be out of date",
         ),
         other => refusal(other),
     }

@@ -158,7 +158,7 @@ pub(crate) fn parse_create(words: &[&str]) -> Result<TokenRequest, Refusal> {
     let uses = uses.unwrap_or(1);
     if name.is_some() && uses > 1 {
         return Err(bad(
-            "uses: a token for one name admits one node; leave out the name or the uses",
+            "uses: a token for one name admits one host; leave out the name or the uses",
         ));
     }
     Ok(TokenRequest::Create { name, lifetime: lifetime.unwrap_or(LIFETIME_DEFAULT), uses })

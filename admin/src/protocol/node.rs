@@ -459,7 +459,7 @@ impl Drop for Ticket {
     fn drop(&mut self) {
         if self.open {
             let text =
-                "the node dropped the request, so its outcome is unknown: check before you retry";
+                "the daemon dropped the request, so its outcome is unknown: check before you retry";
             self.send(Err(Refusal::new(Code::Unknown, text)));
         }
     }

@@ -111,7 +111,7 @@ pub(crate) fn refusal(reason: RuleRefusal) -> Refusal {
         ),
         RuleRefusal::NoSuchNode => Refusal::new(
             Code::NotFound,
-            "no member has the name of this writer, so nothing was changed: `pickbox member list` shows the names",
+            "no host has the name of this writer, so nothing was changed: `pickbox member list` shows the names",
         ),
         RuleRefusal::Locked => Refusal::new(
             Code::Locked,
@@ -132,7 +132,7 @@ pub(crate) fn refusal(reason: RuleRefusal) -> Refusal {
         ),
         RuleRefusal::NeedsUpgrade => Refusal::new(
             Code::Blocked,
-            "the cluster still uses the format of an earlier version, which does not have this rule: upgrade all nodes, then run \
+            "the cluster still uses the format of an earlier version, which does not have this rule: upgrade all hosts, then run \
              `pickbox finish-upgrade`",
         ),
     }

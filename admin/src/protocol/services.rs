@@ -108,7 +108,7 @@ pub(crate) fn refusal(reason: ServiceRefusal) -> Refusal {
         }
         ServiceRefusal::NeedsUpgrade => (
             Code::Blocked,
-            "the cluster still uses the format of an earlier version, which lacks this: upgrade all nodes, then \
+            "the cluster still uses the format of an earlier version, which lacks this: upgrade all hosts, then \
              run `pickbox finish-upgrade`",
         ),
         ServiceRefusal::NoSuchService => (
@@ -120,7 +120,7 @@ pub(crate) fn refusal(reason: ServiceRefusal) -> Refusal {
             "another service has this name or this directory: `pickbox service list` shows it",
         ),
         ServiceRefusal::NoSuchNode => {
-            (Code::NotFound, "no member has this name: `pickbox member list` shows the names")
+            (Code::NotFound, "no host has this name: `pickbox member list` shows the names")
         }
         ServiceRefusal::Adding => (
             Code::Blocked,

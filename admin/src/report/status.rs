@@ -312,17 +312,17 @@ impl StatusReport {
             Some(self.removed_words())
         } else if self.leader_id.is_none() {
             Some(
-                "there is no leader: a majority of the voters cannot be reached, or an \
+                "there is no leader: a majority of the voting hosts cannot be reached, or an \
                  election is in progress"
                     .to_owned(),
             )
         } else if !self.is_live {
             Some(
-                "the node is starting: it is catching up with the cluster and scanning its folder"
+                "the daemon is starting: it is catching up with the cluster and scanning its folder"
                     .to_owned(),
             )
         } else if behind > BEHIND_MAX {
-            Some(format!("the node is catching up: it is {behind} log entries behind"))
+            Some(format!("the host is catching up: it is {behind} log entries behind"))
         } else {
             None
         }

@@ -23,10 +23,10 @@ impl fmt::Display for Unservable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Excluded => {
-                "the cluster goes on without this node, so its folder is outdated: see `pickbox status`"
+                "the cluster goes on without this host, so its folder is outdated: see `pickbox status`"
             }
             Self::Missing => "the folder is missing",
-            Self::Incomplete => "the folder has not received all files since this node joined",
+            Self::Incomplete => "the folder has not received all files since this host joined",
             Self::Other => "see `pickbox status`",
         })
     }

@@ -68,7 +68,7 @@ fn agreed_lines(agreed: &Agreed) -> Vec<String> {
     }
     let seen: Vec<String> = version.iter().map(|(node, at)| format!("{node} {at}")).collect();
     lines.push(format!(
-        "It follows earlier writes to this file, the last of each node at these indexes: {}.",
+        "It follows earlier writes to this file, the last of each host at these indexes: {}.",
         seen.join(", ")
     ));
     lines
@@ -120,14 +120,14 @@ fn other_line(name: &str, agreed: Option<&Agreed>, facts: &NodeFacts) -> String 
     match &facts.version {
         version if version.as_ref() == here => line,
         Some(version) => format!(
-            "{line} That node has applied changes up to index {}, so it should have {} from index {}.",
+            "{line} That host has applied changes up to index {}, so it should have {} from index {}.",
             facts.applied,
             of_thing(version),
             version.index
         ),
         None => {
             format!(
-                "{line} That node has applied changes up to index {}, so it should have no file at \
+                "{line} That host has applied changes up to index {}, so it should have no file at \
                  this path.",
                 facts.applied
             )
@@ -169,7 +169,7 @@ fn pending_line(work: &PendingWork) -> String {
 fn held_deletion(id: &str) -> String {
     format!(
         "Its deletion is held as part of a mass deletion. Run `pickbox approve {id}` to delete it on all \
-         nodes, or `pickbox reject {id}` to restore it."
+         hosts, or `pickbox reject {id}` to restore it."
     )
 }
 
@@ -187,10 +187,10 @@ const UNKNOWN_RULE: &str = "It is not replicated, because this host does not kno
 /// One sentence or two.
 fn reason(reason: &Reason) -> String {
     match reason {
-        Reason::Starting => "The node is starting and has not scanned its folder yet.".to_owned(),
+        Reason::Starting => "The daemon is starting and has not scanned its folder yet.".to_owned(),
         Reason::Standstill(why) => format!("Replication is stopped: {why}."),
         Reason::NoLeader => {
-            "A majority of the voters cannot be reached. The change will be committed when \
+            "A majority of the voting hosts cannot be reached. The change will be committed when \
              they are back."
                 .into()
         }
@@ -321,7 +321,7 @@ mod tests {
                  The cluster has a file of 3 bytes, SHA-256 {hash}: node2 wrote it at index 7, 2023-11-14 \
                  22:13:20Z; modified 2020-09-13 12:26:40Z.\n\
                  Its name, mode, owner or time was changed at index 8.\n\
-                 It follows earlier writes to this file, the last of each node at these indexes: node1 3, node2 7.\n\
+                 It follows earlier writes to this file, the last of each host at these indexes: node1 3, node2 7.\n\
                  In this folder it is up to date.\n\
                  node2 is offline or does not answer.\n"
             )
@@ -332,7 +332,7 @@ mod tests {
         report.others = vec![("node2".to_owned(), Some(other))];
         let text = text(&report);
         assert!(text.contains("In this folder it is a file of 5 bytes, which differs"), "{text}");
-        assert!(text.contains("\nA majority of the voters cannot be reached"), "{text}");
+        assert!(text.contains("\nA majority of the voting hosts cannot be reached"), "{text}");
         assert!(text.contains("up to index 9, so it should have no file at this path.\nnode2: It cannot be written to the folder because of an error at docs: it is immutable"), "{text}");
     }
 

@@ -199,7 +199,7 @@ impl AccessControl {
     ) -> Result<(), LineError> {
         let Some(token) = &self.token else {
             let text =
-                "this node has no admin token: access depends on the local user who connects";
+                "this daemon has no admin token: access depends on the local user who connects";
             return Err(Refusal::new(Code::Unsupported, text).into());
         };
         let origin = connection.visitor.origin;
@@ -217,7 +217,7 @@ impl AccessControl {
             return Ok(connection.authenticate()?);
         }
         self.audit.wrong_token(self.failures.note(from.ip(), now), &origin, now);
-        Err(LineError::Ended(Refusal::new(Code::Denied, "wrong admin token for this node")))
+        Err(LineError::Ended(Refusal::new(Code::Denied, "wrong admin token for this daemon")))
     }
 }
 

@@ -354,7 +354,7 @@ impl Connection {
         self.input_ended = bytes.is_empty();
         if self.mode == Mode::Fresh && self.lines.is_empty() && bytes.starts_with(&TLS_HELLO) {
             // The client waits for an answer in TLS, and would never send a line.
-            let text = "this is the admin port, which does not use TLS: other nodes must connect to \
+            let text = "this is the admin port, which does not use TLS: other hosts must connect to \
                  the peer port (--port)";
             self.refuse(Code::UnknownCommand, text, now);
             return Ok(Turn::Again);
@@ -362,7 +362,7 @@ impl Connection {
         if self.lines.len() + bytes.len() > GUARANTEED_BYTES && bytes.len() > room {
             self.refuse(
                 Code::Busy,
-                "the node has too much unprocessed input from its clients; try again",
+                "the host has too much unprocessed input from its clients; try again",
                 now,
             );
         } else {

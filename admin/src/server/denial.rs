@@ -66,7 +66,7 @@ pub(crate) fn denial(what: &str, need: Need, caller: Caller, groups: &GroupNames
 }
 
 fn people(admin: Option<&str>, reader: Option<&str>) -> String {
-    let own = format!("the user that runs this node (uid {})", rustix::process::geteuid());
+    let own = format!("the user that runs this daemon (uid {})", rustix::process::geteuid());
     match (admin, reader) {
         (None, None) => format!("{own} and root"),
         (Some(group), None) | (None, Some(group)) => format!("{own}, root and the group {group}"),

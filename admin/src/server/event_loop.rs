@@ -408,7 +408,7 @@ impl Admin {
         if self.in_flight.len() >= most
             || Share::of(caller, &request).is_some_and(|share| !self.shares.take(token, share))
         {
-            let text = "the node is handling too many requests; try again";
+            let text = "the daemon is handling too many requests; try again";
             connection.refuse(Code::Busy, text, now);
             connection.charge(&mut self.held_bytes);
             return;
@@ -487,7 +487,7 @@ impl Admin {
             if matches!(connection.phase, Phase::Node(_)) {
                 connection.refuse(
                     Code::Stopping,
-                    "the node is stopping, and the request may or may not have been carried \
+                    "the daemon is stopping, and the request may or may not have been carried \
                      out: check before you retry",
                     now,
                 );

@@ -6,7 +6,7 @@
 use crate::protocol::members::NodeName;
 use crate::protocol::refusal::{Code, Refusal};
 
-const MORE: &str = "`pickbox status` shows the state of each node; file names are shown only to users with \
+const MORE: &str = "`pickbox status` shows the state of each host; file names are shown only to users with \
      read-only or full rights";
 const ONLY_OWN: &str = "To leave out the files of others, pass the path of yours";
 
@@ -15,20 +15,20 @@ pub(crate) fn without_names(refusal: Refusal) -> Refusal {
     let text = match refusal.code {
         Code::Busy | Code::NoQuorum | Code::Starting => return refusal,
         Code::Unreachable if is_node(&refusal.text) => return refusal,
-        Code::Unreachable => format!("a node cannot be reached. {MORE}"),
+        Code::Unreachable => format!("a host cannot be reached. {MORE}"),
         Code::Partial => format!(
             "{}. Close the files that you have written, and try again. {ONLY_OWN}. {MORE}",
             counts(&refusal.text).unwrap_or("some files were not committed")
         ),
         Code::TimedOut => format!(
-            "the changes have not arrived yet, because a node is slow or paused. Try again with a \
+            "the changes have not arrived yet, because a host is slow or paused. Try again with a \
              longer timeout. {ONLY_OWN}. {MORE}"
         ),
         Code::Blocked => format!(
-            "a node cannot replicate some changes until an administrator fixes the cause. \
+            "a host cannot replicate some changes until an administrator fixes the cause. \
              {ONLY_OWN}. {MORE}"
         ),
-        Code::Stopping => "the node is stopping: try again when it has restarted".to_owned(),
+        Code::Stopping => "the daemon is stopping: try again when it has restarted".to_owned(),
         _ => format!("the request failed. {MORE}"),
     };
     Refusal::new(refusal.code, text)

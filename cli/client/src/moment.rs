@@ -58,8 +58,8 @@ impl AtArgument {
                 node.ask(|client| client.moment(&At::Now, Freshness::Local))?;
             if !matches!(self.0, At::Time(ms) if ms <= wall_ms) {
                 let text = format!(
-                    "the disk of this node is full, and it lacks the changes after index {index}: pass --local for \
-                     what it has, or ask another node with --addr"
+                    "the disk of this host is full, and it lacks the changes after index {index}: pass --local for \
+                     what it has, or ask another host with --addr"
                 );
                 return Err(CliError::Refused { code: Code::NoSpace, text });
             }

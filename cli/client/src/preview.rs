@@ -61,7 +61,7 @@ impl Preview {
                 Ok(stream) => return Self::begin(stream).map_err(|error| error.to_string()),
                 Err(DialError::Refused(_)) => {
                     why = format!(
-                        "the token has expired or is used up, or the node at {} runs a version before 0.4.0",
+                        "the token has expired or is used up, or the host at {} runs a version before 0.4.0",
                         token.address
                     );
                 }

@@ -29,7 +29,7 @@ impl fmt::Display for CopyFailure {
         match self {
             Self::Node(text) | Self::Host(text) | Self::Full(text) => f.write_str(text),
             Self::Refused(why) => why.fmt(f),
-            Self::Lacks(path) => write!(f, "no node that is online has the content of {path}"),
+            Self::Lacks(path) => write!(f, "no host that is online has the content of {path}"),
             Self::Occupied(path) => write!(f, "'{path}' differs from the cluster's"),
         }
     }

@@ -329,7 +329,7 @@ impl Stager<'_> {
                     return Ok(());
                 }
                 failed?;
-                return Err(CopyFailure::Node(format!("the node sent wrong bytes for '{path}'")));
+                return Err(CopyFailure::Node(format!("the daemon sent wrong bytes for '{path}'")));
             }
         }
         let properties = self.rights.properties(entry)?;

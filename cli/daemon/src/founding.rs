@@ -104,7 +104,7 @@ pub(super) fn settle(
     })?;
     if verdict == FoundingStep::Found {
         if options.existing_files == ExistingFilesPolicy::Discard {
-            return Err("no peer has a cluster, so there are no files to use instead of this node's. Start \
+            return Err("no peer has a cluster, so there are no files to use instead of this host's. Start \
                         without --discard-local to create the cluster"
                 .into());
         }
@@ -156,12 +156,12 @@ fn await_verdict(options: &DaemonOptions, keys: &KeyRing, notifier: &Notifier) -
 fn intent(options: &DaemonOptions, keys: &KeyRing) -> Intent {
     let founds = options.start_mode == StartMode::Bootstrap;
     let token = match options.token_file.as_deref() {
-        None if founds => Err("Restart this node with --token-file FILE".to_owned()),
+        None if founds => Err("Restart this daemon with --token-file FILE".to_owned()),
         // Standard input can be read only once: that is left to the join.
         Some(path) if path != Path::new("-") => match joining::token(options) {
             // The join would wait for that node for ever, and never read the file again.
             Ok(Some(token)) if !reaches_issuer(options, &token, keys) => Err(format!(
-                "The token in {} cannot be used: the node that created it, at {}, is unreachable or has lost its \
+                "The token in {} cannot be used: the host that created it, at {}, is unreachable or has lost its \
                  state",
                 path.display(),
                 token.address
@@ -196,12 +196,12 @@ fn decide(name: &str, intent: &Intent, answers: &[(&str, PeerAnswer)]) -> Foundi
              new; if that host is gone for good, remove it from --peer"
         )),
         PeerAnswer::Founder if intent.founds => {
-            Some(format!("{peer} would create a cluster too. Set --bootstrap on one node only"))
+            Some(format!("{peer} would create a cluster too. Set --bootstrap on one host only"))
         }
         _ => None,
     });
     let advice = format!(
-        "Run `pickbox token create` on a member (with --node {name} if this node was a member before), and save \
+        "Run `pickbox token create` on a host of the cluster (with --node {name} if this host was a member before), and save \
          the token in the token file"
     );
     match (members.clone().next(), &intent.token) {
@@ -210,10 +210,10 @@ fn decide(name: &str, intent: &Intent, answers: &[(&str, PeerAnswer)]) -> Foundi
             FoundingStep::Wait(obstacle.unwrap_or_else(|| "no peer has a cluster yet".to_owned()))
         }
         (None, Err(why)) => {
-            FoundingStep::Wait(format!("this node needs a join token. {advice}. {why}"))
+            FoundingStep::Wait(format!("this host needs a join token. {advice}. {why}"))
         }
         (Some((peer, cluster)), Err(why)) => FoundingStep::Wait(format!(
-            "{peer} is a member of cluster {cluster}, so this node needs a join token. {advice}. {why}"
+            "{peer} is a member of cluster {cluster}, so this host needs a join token. {advice}. {why}"
         )),
         (Some((peer, cluster)), Ok(Some(wanted))) if !members.any(|(_, it)| it == *wanted) => {
             FoundingStep::Wait(format!(

@@ -83,12 +83,12 @@ pub(crate) fn cluster_to_join(
             ClusterMismatch::State { former, wanted } => format!(
                 "the state at {state} belongs to cluster {former}, but the join token is for cluster \
                  {wanted}. Nothing was changed. To return to {former}, use a join token of that cluster. To \
-                 join {wanted} with the files of this node, move {state} away, and also {folder}/{OWN} if \
+                 join {wanted} with the files of this host, move {state} away, and also {folder}/{OWN} if \
                  it exists. Then start once with --accept-folder instead of --rejoin: the files are added \
                  to the cluster, and files that differ are kept as conflict copies"
             ),
             ClusterMismatch::Folder { former, wanted } => format!(
-                "the folder {folder} belongs to cluster {former}, but this node is trying to join cluster \
+                "the folder {folder} belongs to cluster {former}, but this host is trying to join cluster \
                  {wanted}. Nothing was changed. To join with these files, start once with --accept-folder: \
                  they are added to the cluster, and files that differ are kept as conflict copies"
             ),

@@ -163,7 +163,7 @@ fn transfer(to: Option<&NodeName>, log: &Handle) -> Result<Reply, Refusal> {
 
 pub(crate) fn status(log: &Handle) -> Result<Status, Refusal> {
     tell(|reply| log.send(Command::Status(reply)).is_ok())
-        .ok_or_else(|| Refusal::new(Code::Stopping, "the node is shutting down"))
+        .ok_or_else(|| Refusal::new(Code::Stopping, "the daemon is shutting down"))
 }
 
 /// Sends a command to the log; `None` if the answer does not come in time.
@@ -206,7 +206,7 @@ fn find(name: &NodeName, members: &[MemberStatus]) -> Result<NodeId, Refusal> {
     found.map(|known| known.member.id).ok_or_else(|| {
         Refusal::new(
             Code::NotFound,
-            format!("no member is called {name}; `pickbox member list` lists them"),
+            format!("no host is called {name}; `pickbox member list` lists them"),
         )
     })
 }
@@ -248,7 +248,7 @@ fn not_changed(refusal: ChangeRefusal) -> Refusal {
         ),
         ChangeRefusal::NoSuchMember(id) => (
             Code::NotFound,
-            format!("that node (number {id}) is no longer a member; `pickbox member list` lists the current ones"),
+            format!("that host (number {id}) is no longer a member; `pickbox member list` lists the current ones"),
         ),
         ChangeRefusal::LastVoter => (
             Code::LastVoter,
@@ -297,7 +297,7 @@ fn not_admitted(refusal: ChangeRefusal) -> Refusal {
                 .to_owned(),
         ),
         ChangeRefusal::TokenForOther(name) => {
-            (Code::Taken, format!("the join token is for a node called {name}"))
+            (Code::Taken, format!("the join token is for a host called {name}"))
         }
         ChangeRefusal::TooManyTokens => (
             Code::TooMany,
@@ -328,12 +328,12 @@ fn not_transferred(failure: TransferFailure, to: Option<&str>) -> Refusal {
         ),
         (TransferFailure::NoTarget, None) => Refusal::new(
             Code::NotAVoter,
-            "there is no other voter that could become the leader; add one, or promote a learner, first",
+            "there is no other voting host that could become the leader; add one, or promote a learner, first",
         ),
         (TransferFailure::TimedOut, to) => {
-            let to = to.unwrap_or("the other voters");
+            let to = to.unwrap_or("the other voting hosts");
             let text = format!(
-                "{to} did not take over in time, so the leader is unchanged; see in `pickbox member list` which nodes are \
+                "{to} did not take over in time, so the leader is unchanged; see in `pickbox member list` which hosts are \
                  connected and up to date, then try again"
             );
             Refusal::new(Code::TimedOut, text)
@@ -484,7 +484,7 @@ mod tests {
         let expected = Change::Replace { old: NodeId::new(1), name, address };
         assert_eq!(order(&replace, &members).unwrap(), expected);
         let unknown = order(&MemberChange::Demote(id("node2")), &members).unwrap_err();
-        let text = "not-found: no member is called node2; `pickbox member list` lists them";
+        let text = "not-found: no host is called node2; `pickbox member list` lists them";
         assert_eq!(unknown.to_string(), text);
     }
 

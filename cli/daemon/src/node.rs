@@ -48,7 +48,7 @@ impl Node for DaemonNode {
                 }
                 None => ticket.answer(Err(Refusal::new(
                     Code::Unsupported,
-                    "this node does not support that request",
+                    "this daemon does not support that request",
                 ))),
             },
         }
@@ -106,7 +106,7 @@ impl DaemonNode {
 fn removed() -> Refusal {
     Refusal::new(
         Code::Blocked,
-        "this node was removed from the cluster, so changes in its folder do not reach other nodes; \
+        "this host was removed from the cluster, so changes in its folder do not reach other hosts; \
          see `pickbox status` for how to rejoin",
     )
 }

@@ -31,10 +31,10 @@ use serde::{Deserialize, Serialize};
 use crate::joining::{self, KnownClusters};
 
 /// What is wrong with the state of a clone.
-pub(super) const IS_CLONE: &str = "this node is a clone of a member that was running beside it";
+pub(super) const IS_CLONE: &str = "this host is a clone of a member that was running beside it";
 /// What follows from that, and what to do.
 pub(super) const CLONE_ADVICE: &str = "Its folder is not replicated. To add this host, give it a node-id of its own, \
-    and run `pickbox setup FOLDER --token-file FILE` with a token from a member. Without a service, start it once \
+    and run `pickbox setup FOLDER --token-file FILE` with a token from a host of the cluster. Without a service, start it once \
     with --rejoin --token-file FILE (docs/reference/hosts.md#cloning-a-host)";
 /// The file of the mark in the state directory.
 pub const MARK: &str = "readmission";
@@ -260,8 +260,8 @@ fn ask(
     let cluster = joining::cluster_to_join(options, known)?;
     if seeds.is_empty() {
         return Err(format!(
-            "the state of this node cannot be trusted ({why}), and it knows no other member through which \
-             it could rejoin. Nothing was changed. If other members are running, start it with --join \
+            "the state of this host cannot be trusted ({why}), and it knows no other host through which \
+             it could rejoin. Nothing was changed. If other hosts are running, start it with --join \
              HOST:PORT. Otherwise see 'Lost majority' in docs/reference/operations.md"
         )
         .into());

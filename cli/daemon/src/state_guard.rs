@@ -120,8 +120,8 @@ impl Loss {
 /// What to do about a member without its state.
 pub(super) fn gone_words(options: &DaemonOptions) -> String {
     format!(
-        "The state of this node in {} was deleted; its folder is kept. To take it back into its cluster, run `pickbox token \
-         create --node {}` on another member, and `pickbox setup {} --token-file FILE` here (or start pickboxd with \
+        "The state of this host in {} was deleted; its folder is kept. To take it back into its cluster, run `pickbox token \
+         create --node {}` on another host, and `pickbox setup {} --token-file FILE` here (or start pickboxd with \
          --token-file). See docs/reference/hosts.md#if-its-state-was-deleted",
         shell_path(&options.state_dir),
         options.node_id,

@@ -77,8 +77,8 @@ pub(super) fn index_error(error: &Fatal, state_loss: &StateLoss) -> AnyError {
         return why.into();
     }
     format!(
-        "{why}, and this node cannot ask another member for a new state. The folder was not changed. If the \
-         cluster has other members, start once with --join HOST:PORT --rejoin. Otherwise move the state directory \
+        "{why}, and this host cannot ask another host for a new state. The folder was not changed. If the \
+         cluster has other hosts, start once with --join HOST:PORT --rejoin. Otherwise move the state directory \
          away and start once with --bootstrap --accept-folder: the files stay, but their history is lost"
     )
     .into()

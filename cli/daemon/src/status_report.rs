@@ -80,7 +80,7 @@ pub(crate) fn of(
 ) -> Result<Reply, Refusal> {
     let (log, watch) = neighbours(log, watch);
     let Some(log) = log else {
-        let text = "the node is shutting down";
+        let text = "the daemon is shutting down";
         return Err(Refusal::new(Code::Stopping, text));
     };
     let alarms = all_alarms((store, &alarm), Some(&log), watch.as_ref());

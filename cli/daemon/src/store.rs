@@ -103,10 +103,10 @@ fn store_error(error: Fatal, folder: &Path) -> AnyError {
             "the folder {} is refused: {why}. Nothing was changed.{} If the folder is on a separate file \
              system, mount it; if it was moved, move it back. To use it as it is, start once with \
              --accept-folder: missing and outdated files are fetched again, contents that the cluster \
-             does not know are kept, and nothing is deleted on other nodes.",
+             does not know are kept, and nothing is deleted on other hosts.",
             folder.display(),
             if why == FolderMismatch::Copied {
-                " If the node that it was copied from is still running, delete this copy of the state and \
+                " If the host that it was copied from is still running, delete this copy of the state and \
                  join under a new name."
             } else {
                 ""

@@ -120,7 +120,7 @@ impl KeyAdmin {
         if !self.await_in_force(key, clock::now() + CHANGE) {
             return Err(Refusal::new(
                 Code::Unknown,
-                "the cluster accepted the new key, but this node has not received the confirmation yet; it \
+                "the cluster accepted the new key, but this host has not received the confirmation yet; it \
                  switches to the key automatically when it does. `pickbox member list` shows the current key",
             ));
         }
@@ -160,7 +160,7 @@ pub(crate) fn own_entry(status: &Status) -> Result<&Member, Refusal> {
     own.map(|known| &known.member).ok_or_else(|| {
         Refusal::new(
             Code::NotFound,
-            "this node is not a member of the cluster; send the request to a member (`pickbox member list` lists them)",
+            "this host is not a member of the cluster; send the request to one that is (`pickbox member list` lists them)",
         )
     })
 }
@@ -173,7 +173,7 @@ fn unreached(status: &Status) -> Option<&Member> {
 
 fn not_reached(Member { name, address, .. }: &Member) -> Refusal {
     let text = format!(
-        "{name} at {address} cannot be reached, so nothing was changed. If all other nodes changed their \
+        "{name} at {address} cannot be reached, so nothing was changed. If all other hosts changed their \
          keys while it is offline, it could not connect again. Start {name} or remove it first. If the key \
          was stolen, do not wait: `pickbox member rotate-key --anyway`"
     );

@@ -375,7 +375,7 @@ mod tests {
         assert_eq!(refusal("hooks", &job), "");
         assert!(refusal("alias/hooks", &job).contains("never taken from a replicated folder"));
         let command = vec![folder.join("link").into()];
-        assert!(refusal("hooks", &HookJob { command, ..job.clone() }).contains("Every member"));
+        assert!(refusal("hooks", &HookJob { command, ..job.clone() }).contains("Every host"));
         let copy_to = Some(top.join("alias/live"));
         assert!(
             refusal("hooks", &HookJob { copy_to, ..job.clone() }).contains("outside of the folder")

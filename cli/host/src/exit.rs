@@ -149,7 +149,7 @@ impl fmt::Display for CliError {
             Self::Unreachable { address, source } if is_other_port(source) => {
                 write!(
                     f,
-                    "{address} answers, but it is not the admin port of a node. If it is a node's peer port, \
+                    "{address} answers, but it is not the admin port of a daemon. If it is a daemon's peer port, \
                      the admin port is by default 1000 higher"
                 )?;
                 match above(address) {
@@ -167,7 +167,7 @@ impl fmt::Display for CliError {
             Self::NotServed(folder) => write!(
                 f,
                 "no daemon answers for the replicated folder {folder}. Is pickboxd running? To ask another \
-                 node, pass --folder NAME or --addr HOST:PORT."
+                 host, pass --folder NAME or --addr HOST:PORT."
             ),
             Self::Refused { code, text } => refusal(f, *code, text),
             Self::Answer(text) => write!(
@@ -176,7 +176,7 @@ impl fmt::Display for CliError {
             ),
             Self::Damaged(text) => write!(
                 f,
-                "The output is damaged: {text}. Do not use it. Ask another node (--addr), or run \
+                "The output is damaged: {text}. Do not use it. Ask another host (--addr), or run \
                  `pickbox scrub` and try again."
             ),
             Self::Local { doing, source } => write!(f, "{doing}: {source}."),
@@ -187,7 +187,7 @@ impl fmt::Display for CliError {
 /// The node's text says what happened and what to do. The code is for people who search, and for scripts.
 fn refusal(f: &mut fmt::Formatter<'_>, code: Code, text: &str) -> fmt::Result {
     match code {
-        Code::Starting => write!(f, "The node is still starting: {text}."),
+        Code::Starting => write!(f, "The daemon is still starting: {text}."),
         Code::TimedOut => write!(f, "Timed out: {text} ({code})."),
         Code::UnknownCommand => write!(
             f,

@@ -182,7 +182,7 @@ impl MirrorLoop {
             None if self.placed.is_none() => return None,
             None if self.is_unconfirmed => {
                 say(
-                    "pickbox: The directory may not be up to date: it has the tree of a node that reaches no majority.",
+                    "pickbox: The directory may not be up to date: it has the tree of a host that reaches no majority.",
                 );
                 Exit::Unreachable
             }

@@ -106,7 +106,7 @@ pub fn run(arguments: &MirrorArguments) -> Result<Exit, CliError> {
             "The first start needs a token"
         };
         return Err(CliError::Usage(format!(
-            "{why} for a mirror. Run `pickbox token create --mirror DIR -o FILE` on a member, and pass that file \
+            "{why} for a mirror. Run `pickbox token create --mirror DIR -o FILE` on a host of the cluster, and pass that file \
              with --token-file."
         )));
     }

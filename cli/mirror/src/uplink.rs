@@ -134,7 +134,7 @@ impl Uplink {
         client.stream().set_timeout(TRANSFER_PATIENCE)?;
         let position = at(step.index);
         if floor.is_some_and(|floor| position.is_before(floor)) {
-            return Err(MirrorFailure::of_node("the node is behind this mirror"));
+            return Err(MirrorFailure::of_node("the host is behind this mirror"));
         }
         let paths = match step.changed {
             Changed::Paths(paths) if have.is_some() => paths,
@@ -169,7 +169,7 @@ impl Uplink {
         self.greet_if_due()?;
         let Some(client) = self.introduced() else {
             log::warn!(
-                "event=not_confirmed why=\"the node runs an earlier version, which cannot say whether its tree is the newest\""
+                "event=not_confirmed why=\"the daemon runs an earlier version, which cannot say whether its tree is the newest\""
             );
             return Ok(());
         };
@@ -272,7 +272,7 @@ impl Uplink {
         let mut hello = connection.client.hello()?;
         let former = self.hello().filter(|former| former.cluster == hello.cluster);
         if former.is_some_and(|former| hello.epoch < former.epoch) {
-            return Err(MirrorFailure::of_node("the node has missed a recovery of the cluster"));
+            return Err(MirrorFailure::of_node("the host has missed a recovery of the cluster"));
         }
         if let Some(former) = former.filter(|_| hello.nodes.is_empty()) {
             hello.nodes.clone_from(&former.nodes);
@@ -286,7 +286,7 @@ impl Uplink {
         if self.new_token().is_some() && former.is_some_and(|it| it.directory == hello.directory) {
             log::warn!(
                 "event=token_not_needed why=\"this host already mirrors '/{}'\" advice=\"for another directory, run \
-                 `pickbox mirrors revoke {}` on a member first, and then create a token\"",
+                 `pickbox mirrors revoke {}` on a host of the cluster first, and then create a token\"",
                 if hello.directory.is_root() { String::new() } else { hello.directory.to_string() },
                 hello.name
             );
@@ -385,7 +385,7 @@ impl Uplink {
 }
 
 fn offline() -> CopyFailure {
-    CopyFailure::Node("no node is connected".to_owned())
+    CopyFailure::Node("no host is connected".to_owned())
 }
 
 struct NodeSupplier<'a> {

@@ -117,7 +117,7 @@ impl Changed<'_> {
         let Some(wanted) = request.owners.filter(|it| *it != present) else { return Ok(()) };
         if wanted == ClusterOwners::Own {
             return Err(CliError::Usage(format!(
-                "This node replicates owners, and its files may belong to many users, whose files the user pickbox could \
+                "This host replicates owners, and its files may belong to many users, whose files the user pickbox could \
                  not change. To go on as root without replicating owners, write owners = \"own\" in {}, then run \
                  `systemctl restart {}`.",
                 known.instance.settings().display(),
@@ -164,7 +164,7 @@ pub(super) fn advice(
         all.push((
             "place of the state",
             format!(
-                "the node's key and log are in {}, where a web server, `chown -R` or `rsync --delete` can reach them",
+                "the host's key and log are in {}, where a web server, `chown -R` or `rsync --delete` can reach them",
                 shell_path(parent)
             ),
             format!("{command} --state-dir {}    # moves them, and restarts the daemon", shell_path(instance.state())),

@@ -120,7 +120,7 @@ pub(super) fn leftover(host: &Host<'_>, node: &InstalledNode) -> Option<(String,
     let shown = shell_path(&former);
     is_moved.then(|| {
         let text = format!(
-            "{shown} is a former state of this node, with its key and old versions of files"
+            "{shown} is a former state of this host, with its key and old versions of files"
         );
         (text, format!("rm -r {shown}"))
     })

@@ -83,7 +83,7 @@ impl ExistingFiles {
         } else {
             [
                 "These differ. The cluster's version takes the name, and this host's is moved aside",
-                "Only this host has these. They are moved aside, unless an ignore rule of a member covers them",
+                "Only this host has these. They are moved aside, unless an ignore rule of the cluster covers them",
             ]
         };
         let mut text = String::new();

@@ -206,7 +206,7 @@ impl FolderSetup<'_> {
         let mut plan = crate::checked_plan(&host, &arguments, &request, &found)?;
         if plan.kind == crate::PlanKind::Renamed {
             return Err(CliError::Usage(
-                "This node has another name already. Leave out --node-id.".to_owned(),
+                "This host has another name already. Leave out --node-id.".to_owned(),
             ));
         }
         let rejoining = rejoin::planned(&host, &request, &found, &mut plan)?;
@@ -216,9 +216,12 @@ impl FolderSetup<'_> {
                 host.remove(&undone::mark(&request.instance.unit()));
                 Ok(())
             }
-            StartOutcome::Waits(why) | StartOutcome::Excluded(why) => Err(CliError::Cluster(
-                format!("The node is not ready: {why}. See `journalctl -u {}`.", request.instance),
-            )),
+            StartOutcome::Waits(why) | StartOutcome::Excluded(why) => {
+                Err(CliError::Cluster(format!(
+                    "The daemon is not ready: {why}. See `journalctl -u {}`.",
+                    request.instance
+                )))
+            }
         }
     }
 

@@ -358,7 +358,7 @@ fn conclude(
                 request.token().filter(|it| it.cluster.to_string() != report.cluster_id)
             {
                 return Err(CliError::Usage(format!(
-                    "This node is a member of cluster {}, and the token is for cluster {}, so it was not used. To \
+                    "This host is a member of cluster {}, and the token is for cluster {}, so it was not used. To \
                      add a folder of that cluster, pass another directory and --name NAME.",
                     report.cluster_id, token.cluster
                 )));
@@ -393,7 +393,7 @@ fn start(
     host.remove(&undone::mark(&request.instance.unit()));
     // Only the word of a member makes a node give up its membership: the same line must stay safe to repeat.
     if let (StartOutcome::Excluded(_), Some(token)) = (&outcome, request.token()) {
-        say("The cluster has gone on without this node. It joins again, and keeps its folder.");
+        say("The cluster has gone on without this host. It joins again, and keeps its folder.");
         let steps = rejoin::steps(&request.instance, plan, token);
         done.extend(steps.iter().map(SetupStep::to_string));
         outcome = rejoin::carry_out(host, &request.instance, plan, &steps)?;
@@ -405,7 +405,7 @@ fn start(
 fn begin(host: &Host<'_>, request: &SetupRequest, plan: &Plan) -> Result<StartOutcome, CliError> {
     let left = |error| match plan.kind {
         PlanKind::Renamed => CliError::Cluster(format!(
-            "{error}\nThe node has left its cluster; its files are kept. To join again, see \"Members\" in \
+            "{error}\nThe host has left its cluster; its files are kept. To join again, see \"Members\" in \
              docs/reference/operations.md."
         )),
         PlanKind::New | PlanKind::Known => error,
@@ -425,13 +425,13 @@ fn waits(request: &SetupRequest, plan: &Plan, why: &str) -> String {
     let (instance, folder) = (&request.instance, &plan.node.data_dir);
     if plan.kind == PlanKind::Known {
         return format!(
-            "pickbox: the node is not ready yet: {why}. It keeps trying; see `journalctl -u {instance}`. Check \
+            "pickbox: the daemon is not ready yet: {why}. It keeps trying; see `journalctl -u {instance}`. Check \
              that this host can reach the others. If they have a majority without it, run this command with \
              --rejoin and a new token."
         );
     }
     format!(
-        "pickbox: the node is not ready yet: {why}. It keeps trying; see `journalctl -u {instance}`. Check \
+        "pickbox: the daemon is not ready yet: {why}. It keeps trying; see `journalctl -u {instance}`. Check \
          that this host can reach the other one, and that the token is unused and has not expired. To use a \
          new token, run the same command again. To give up, run `pickbox setup {}{} --undo`.",
         shell_path(folder),

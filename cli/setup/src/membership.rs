@@ -67,9 +67,13 @@ impl Membership {
         let remove = format!("pickbox member remove {name}{flags}");
         let rest = match self {
             Self::Removed => {
-                return format!("{name} is no longer a member. To join again with a new token: {setup} --token-file FILE\n");
+                return format!(
+                    "{name} is no longer a member. To join again with a new token: {setup} --token-file FILE\n"
+                );
             }
-            Self::Unknown => format!("If the cluster goes on and still lists {name}, run this on a member: {remove}"),
+            Self::Unknown => format!(
+                "If the cluster goes on and still lists {name}, run this on a host of the cluster: {remove}"
+            ),
             Self::Last { mirrors } if mirrors.is_empty() => {
                 format!("{name} was the last member, so the folder is a plain directory now.")
             }
@@ -78,13 +82,19 @@ impl Membership {
                  changes: {}. To stop one, run this on its host: pickbox setup DIRECTORY --undo",
                 mirrors.join(", ")
             ),
-            Self::Alone => "No other member is online. If they are retired too, the cluster needs nothing more.".to_owned(),
+            Self::Alone => {
+                "No other host is online. If they are retired too, the cluster needs nothing more."
+                    .to_owned()
+            }
             Self::Needed { online } => format!(
                 "Replication has stopped on {}, because there is no majority without {name}. If it is to go on, start \
-                 this node again, and run this before you undo it: {remove}",
+                 this host again, and run this before you undo it: {remove}",
                 online.join(" and ")
             ),
-            Self::Spare { online } => format!("To remove it from the cluster, run this on {}: {remove}", online.join(" or ")),
+            Self::Spare { online } => format!(
+                "To remove it from the cluster, run this on {}: {remove}",
+                online.join(" or ")
+            ),
         };
         format!("To start it again: {setup}\n{rest}\n")
     }

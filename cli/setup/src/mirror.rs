@@ -160,7 +160,7 @@ pub(super) fn undo(
     let flags = mirror_adviser(&mirror.folder, &host.at(&mirror.state_dir)).flags(Place::AnyHost);
     let text = format!(
         "The mirror in {} is stopped; its files are kept. If the cluster goes on and still lists it, run `pickbox \
-         mirrors revoke {}{flags}` on a member.\n{}",
+         mirrors revoke {}{flags}` on a host of the cluster.\n{}",
         shell_path(&mirror.folder),
         name.as_deref().unwrap_or("NAME"),
         report.left.text()
@@ -172,7 +172,7 @@ pub(super) fn undo(
 pub(super) fn is_taken(mirror: &InstalledMirror) -> CliError {
     let folder = shell_path(&mirror.folder);
     CliError::Usage(format!(
-        "{folder} is a mirror, and this would make it the folder of a member. To do that, first run `pickbox setup \
+        "{folder} is a mirror, and this would make it the folder of a host of the cluster. To do that, first run `pickbox setup \
          {folder} --undo`, and remove {} and {}.",
         shell_path(mirror.drop_in()),
         shell_path(&mirror.state_dir)
@@ -221,7 +221,7 @@ fn refuse_changes(
         request.token().is_none() && request.node_id.as_ref().is_some_and(|it| it != name)
     }) {
         format!(
-            "The cluster knows this mirror as {name}. To rename it, run `pickbox mirrors revoke {name}{flags}` on a member, \
+            "The cluster knows this mirror as {name}. To rename it, run `pickbox mirrors revoke {name}{flags}` on a host of the cluster, \
              and this command with a new token."
         )
     } else {

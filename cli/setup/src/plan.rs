@@ -91,7 +91,7 @@ fn again(
     let other_host = request.host.as_ref().filter(|host| plain(host).as_ref() != Some(&ip));
     if other_host.is_some() || request.port.is_some_and(|requested| requested != port) {
         return Err(usage(format!(
-            "This node is already set up with the address {ip} and port {port}. To change them, edit \
+            "This host is already set up with the address {ip} and port {port}. To change them, edit \
              {file}, then run `systemctl restart {}`.",
             request.instance
         )));
@@ -107,7 +107,7 @@ fn again(
             return Ok(changed);
         }
         return Err(usage(
-            "This node must first be renamed or repaired. Run this command without --keep-owners, --owners, \
+            "This host must first be renamed or repaired. Run this command without --keep-owners, --owners, \
              --state-dir and --dashboard-port, and then again with them.",
         ));
     }

@@ -37,7 +37,7 @@ pub(super) fn planned(
         || host.has(&plan.node.state_dir.join(REJOIN_TOKEN));
     let text = match (request.token(), plan.kind) {
         (Some(_), PlanKind::Known) if request.rejoin && is_half_of_majority(plan) => {
-            "This node is one of two voters, so the other one could not admit it again. Run `pickbox member \
+            "This host is one of two voting hosts, so the other one could not admit it again. Run `pickbox member \
              remove NAME` first."
         }
         (Some(token), PlanKind::Known) if is_certain => {
@@ -46,7 +46,7 @@ pub(super) fn planned(
             return Ok(steps(&request.instance, plan, token));
         }
         (None, _) if request.rejoin => {
-            "--rejoin needs --token-file FILE, with a token from `pickbox token create` on a member."
+            "--rejoin needs --token-file FILE, with a token from `pickbox token create` on a host of the cluster."
         }
         (_, PlanKind::Renamed) if request.rejoin => {
             "Let the node rejoin and rename it with two separate commands."
@@ -99,7 +99,7 @@ pub(super) fn carry_out(
     let outcome = match serving::wait(host, instance, &plan.node) {
         // The daemon ignores the token with which it joined last.
         Ok(StartOutcome::Excluded(_)) => Err(CliError::Cluster(
-            "This node has used the token before. Run `pickbox token create` on a member for a new one. "
+            "This host has used the token before. Run `pickbox token create` on a host of the cluster for a new one. "
                 .to_owned(),
         )),
         other => other,
@@ -108,6 +108,6 @@ pub(super) fn carry_out(
         changes.take_back(host);
         // The undoing would bring back the token of an earlier attempt.
         host.remove(&plan.node.state_dir.join(REJOIN_TOKEN));
-        CliError::Cluster(format!("{error}The node has not rejoined. Its folder was not changed."))
+        CliError::Cluster(format!("{error}The host has not rejoined. Its folder was not changed."))
     })
 }

@@ -24,7 +24,7 @@ fn once(token: &str) -> String {
 
 /// Describes the step that precedes all steps on this host.
 pub(super) fn description(node: &DaemonOptions) -> String {
-    format!("remove this node from the cluster, and join again as {}", node.node_id)
+    format!("remove this host from the cluster, and join again as {}", node.node_id)
 }
 
 /// Lets the node leave the cluster; returns the steps that bring it back under the name of the plan.
@@ -65,7 +65,7 @@ fn other(report: &StatusReport) -> Result<&MemberReport, CliError> {
     let there = others().find(|member| member.connected && member.key.is_some());
     there.ok_or_else(|| {
         CliError::Cluster(format!(
-            "{} can be renamed only through another node of its cluster, and {}. Nothing was changed.",
+            "{} can be renamed only through another host of its cluster, and {}. Nothing was changed.",
             report.node_id,
             if others().next().is_none() { "there are none" } else { "none can be reached" }
         ))

@@ -83,7 +83,7 @@ impl NodeService {
         match serving::wait(&Host::real(), instance, &self.node.options)? {
             StartOutcome::Serves(report) => Ok(report),
             StartOutcome::Waits(why) | StartOutcome::Excluded(why) => Err(CliError::Cluster(
-                format!("The node is not ready yet: {why}. See `journalctl -u {instance}`."),
+                format!("The daemon is not ready yet: {why}. See `journalctl -u {instance}`."),
             )),
         }
     }

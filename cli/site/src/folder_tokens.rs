@@ -25,7 +25,7 @@ pub fn create(request: &str) -> Result<Zeroizing<String>, CliError> {
         let top = folder.top().display().to_string();
         if folder.is_mirror() {
             say(format_args!(
-                "pickbox: warning: {top} is a mirror. Create its token on a member, with --mirror."
+                "pickbox: warning: {top} is a mirror. Create its token on a host of the cluster, with --mirror."
             ));
             continue;
         }
@@ -63,7 +63,7 @@ impl FolderTokens {
             };
             tokens.add(&String::from_utf8_lossy(&Zeroizing::new(bytes?))).map_err(|line| CliError::Usage(format!(
                 "Line {line} of --token-file {} is not a whole join token. To get the tokens, run `pickbox token create \
-                 --all-folders` on a member.", file.display()
+                 --all-folders` on a host of the cluster.", file.display()
             )))?;
         }
         Ok(tokens)

@@ -19,7 +19,7 @@ const ADVICE: [(&str, &[&str], &str); 6] = [
     (
         "pickbox setup",
         &["--join"],
-        "A host joins with a token, which contains the address. Run `pickbox token create` on a member, and \
+        "A host joins with a token, which contains the address. Run `pickbox token create` on a host of the cluster, and \
          pass the token to --token-file.",
     ),
     (
@@ -31,7 +31,7 @@ const ADVICE: [(&str, &[&str], &str); 6] = [
     (
         "pickbox pause",
         &["status", "list", "show", "help"],
-        "`pickbox status` shows which nodes are paused. To pause with this word as the reason, put -- before it.",
+        "`pickbox status` shows which hosts are paused. To pause with this word as the reason, put -- before it.",
     ),
 ];
 

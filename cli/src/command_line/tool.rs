@@ -68,7 +68,7 @@ fn where_to_look(error: &CliError) -> String {
         Some(node) => format!(" `systemctl status {}` shows why it stopped.", node.unit),
         None if installed.is_empty() => {
             " `pickbox setup FOLDER` sets up this host, and `pickbox cluster \
-             start` starts a test cluster. To ask another node, pass --addr HOST:PORT."
+             start` starts a test cluster. To ask another host, pass --addr HOST:PORT."
                 .to_owned()
         }
         None => " To choose one of this host's folders, pass --folder NAME.".to_owned(),

@@ -84,7 +84,7 @@ pub(crate) fn finish(
     if !shared.json && !ignored.is_empty() {
         show_text(&format!(
             "These files are ignored, but the cluster still has them. Finishing the upgrade removes them from the \
-             cluster, from mirrors and from new exports. They stay on the disk of each member:\n{}",
+             cluster, from mirrors and from new exports. They stay on the disk of each host:\n{}",
             path_lines(&ignored)
         ))?;
     }
@@ -105,7 +105,7 @@ pub(crate) fn finish(
         (Output::People, Some(index)) => {
             let advice = advice(&session, shared);
             show_text(&format!(
-                "Finished the upgrade of {folder}: the features that all nodes support are enabled since index {index}.\n{advice}"
+                "Finished the upgrade of {folder}: the features that all hosts support are enabled since index {index}.\n{advice}"
             ))?;
         }
     }

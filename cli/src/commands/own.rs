@@ -215,8 +215,8 @@ pub(crate) fn run_owned(
     let exists = status.writers.iter().any(|it| it.is_service && it.directory == path.to_string());
     if status.two_voters_words().is_some() && !exists {
         return Err(CliError::Cluster(
-            "The command was not run, because the cluster has two voters. Both are needed for a majority, so the \
-             service would stop when either host fails. Add a third node, which need not run the service. Or choose \
+            "The command was not run, because the cluster has two voting hosts. Both are needed for a majority, so the \
+             service would stop when either host fails. Add a third host, which need not run the service. Or choose \
              the host by hand with `pickbox rule set /DIRECTORY writer=NODE`."
                 .to_owned(),
         ));

@@ -39,9 +39,9 @@ pub(crate) fn pause(arguments: &PauseArguments, shared: &SharedFlags) -> Result<
     let effect = format!("no changes are sent from or written to {folder}");
     let text = match (all, silent.is_empty()) {
         (false, _) => format!("{node} is paused: {effect} until `pickbox resume`."),
-        (true, true) => format!("All nodes are paused: {effect} until `pickbox resume --all`."),
+        (true, true) => format!("All hosts are paused: {effect} until `pickbox resume --all`."),
         (true, false) => format!(
-            "Not all nodes are paused: {silent} did not confirm, and may still be replicating {folder}. {node} is \
+            "Not all hosts are paused: {silent} did not confirm, and may still be replicating {folder}. {node} is \
              paused, and will pass on the order when it reaches them. To stop them now, run `pickbox pause` on their \
              hosts, or stop pickboxd there."
         ),

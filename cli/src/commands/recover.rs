@@ -84,7 +84,7 @@ fn no_node(installed: &[InstalledNode]) -> CliError {
     let command =
         |node: &InstalledNode| format!("\n  pickbox recover --folder {}", shell_path(&node.folder));
     CliError::Usage(if installed.is_empty() {
-        "No folder is set up on this host. Pass --state-dir with the state directory of the stopped node, such as \
+        "No folder is set up on this host. Pass --state-dir with the state directory of the stopped daemon, such as \
          data/.node1.pickbox."
             .to_owned()
     } else {
@@ -112,8 +112,8 @@ pub(crate) fn run(arguments: &RecoverArguments) -> Result<Exit, CliError> {
             unit.map_or("as usual".to_owned(), |unit| format!("with `systemctl start {unit}`"));
         let address = shell_word(&address);
         output::say(format_args!(
-            "{done} Start it {start}. Then start each remaining node once with --join {address} --rejoin; a \
-             node on another host also needs --token-file with a token from `pickbox token create`. Their \
+            "{done} Start it {start}. Then start each remaining daemon once with --join {address} --rejoin; a \
+             daemon on another machine also needs --token-file with a token from `pickbox token create`. Their \
              folders are kept, and files that differ become conflict copies."
         ));
     }
@@ -185,8 +185,8 @@ fn recover(arguments: &RecoverArguments, state_dir: &Path) -> Result<Option<Recr
         Readmission::load(survivor.disk()).map_err(|error| CliError::Cluster(error.to_string()))?;
     if let Some(mark) = &mark {
         output::say(format_args!(
-            "Warning: the state of this node is marked as unreliable ({}), so it may lack changes that it \
-             once confirmed. Recover from it only if no other node is left.",
+            "Warning: the state of this host is marked as unreliable ({}), so it may lack changes that it \
+             once confirmed. Recover from it only if no other host is left.",
             mark.why
         ));
     }
@@ -199,22 +199,22 @@ fn recover(arguments: &RecoverArguments, state_dir: &Path) -> Result<Option<Recr
     output::show(text.as_bytes())?;
     match advice {
         Advice::NotLost { there, voters } => Err(CliError::Cluster(format!(
-            "The majority is not lost: {there} of {voters} voters are available, including this one. No \
-             recovery is needed; start this node."
+            "The majority is not lost: {there} of {voters} voting hosts are available, including this one. No \
+             recovery is needed; start this daemon."
         ))),
         Advice::Rejoin(name) => Err(CliError::Cluster(format!(
             "The cluster was already re-created, and {name} is a member of it. Run `pickbox setup FOLDER \
-             --token-file FILE` here with a token from there. Without a service, start this node once with \
+             --token-file FILE` here with a token from there. Without a service, start this daemon once with \
              --rejoin and --join with the address of {name}."
         ))),
         Advice::Other(name) => Err(CliError::Cluster(format!(
-            "{name} has changes that this node lacks. Run `pickbox recover` there."
+            "{name} has changes that this host lacks. Run `pickbox recover` there."
         ))),
         Advice::Here if arguments.force_new_cluster => found_anew(survivor).map(Some),
         Advice::Here => {
             output::say(
-                "Nothing was changed. To re-create the cluster from this node, run this command again with \
-                 --force-new-cluster. Do so only if the unreachable nodes are permanently lost, or are \
+                "Nothing was changed. To re-create the cluster from this host, run this command again with \
+                 --force-new-cluster. Do so only if the unreachable hosts are permanently lost, or are \
                  stopped and less up to date (`pickbox recover` there shows it: compare TERM, then LAST). \
                  Changes that only they have will be lost.",
             );
@@ -232,7 +232,7 @@ fn open(state_dir: &Path) -> Result<Survivor<RealDisk>, CliError> {
     if survivor.members().peers().all(|member| member.id != me) {
         return Err(CliError::Cluster(format!(
             "{} is not a member of the cluster: it was removed, or never finished joining. Run the recovery \
-             on another node.",
+             on another host.",
             survivor.identity().name
         )));
     }
@@ -244,7 +244,7 @@ fn open(state_dir: &Path) -> Result<Survivor<RealDisk>, CliError> {
         Ok((_, position)) if position.applied.index > survivor.last().index => {
             Err(CliError::Cluster(format!(
                 "The replicated log at {} is incomplete: it ends at entry {}, but entry {} was already \
-                 applied. Run the recovery on another node.",
+                 applied. Run the recovery on another host.",
                 state_dir.display(),
                 survivor.last().index,
                 position.applied.index
@@ -338,14 +338,14 @@ fn in_words(survivor: &Survivor<RealDisk>, answers: &[(&Member, SurveyResult)]) 
     for (member, answer) in answers {
         let role = if member.role.is_voter() { "voter" } else { "learner" };
         let (at, state) = match answer {
-            SurveyResult::Here => (Some(last), "stopped (this node)".to_owned()),
+            SurveyResult::Here => (Some(last), "stopped (this host)".to_owned()),
             SurveyResult::Runs(standing) if standing.node == member.id => {
                 let leads =
                     standing.leader.map_or("no leader".to_owned(), |id| format!("leader is {id}"));
                 (Some(standing.last), format!("running, {leads}"))
             }
             SurveyResult::Runs(standing) => {
-                (None, format!("another node, {}, has this address", standing.name))
+                (None, format!("another host, {}, has this address", standing.name))
             }
             SurveyResult::Silent(reason) => (None, format!("unreachable: {reason}")),
         };

@@ -145,7 +145,7 @@ fn check_node(
     }
     Err(CliError::Usage(format!(
         "Invalid value '{}' for --take: expected ours (keep the file), theirs (use the conflict copy), both, newer, \
-         or the name of a node ({}).",
+         or the name of a host ({}).",
         node.escape_debug(),
         members.join(", ")
     )))

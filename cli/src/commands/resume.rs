@@ -25,10 +25,10 @@ pub(crate) fn resume(arguments: &ResumeArguments, shared: &SharedFlags) -> Resul
     let state =
         PauseState { paused: false, all: *all, ..PauseState::default() }.confirmed(target)?;
     let (node, silent) = (&state.node_id, state.unconfirmed.join(", "));
-    let next = "`pickbox wait --all` returns when all nodes have caught up";
+    let next = "`pickbox wait --all` returns when all hosts have caught up";
     let text = match (all, silent.is_empty()) {
         (false, _) => format!("{node} resumed replicating {folder}. {next}.\n{}", besides(&answer)),
-        (true, true) => format!("All nodes resumed replicating {folder}. {next}.\n"),
+        (true, true) => format!("All hosts resumed replicating {folder}. {next}.\n"),
         (true, false) => format!(
             "{silent} did not confirm, and may still be paused. {node} resumed replicating {folder}, and will pass on the order when it reaches them.\n"
         ),

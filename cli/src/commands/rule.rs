@@ -121,7 +121,7 @@ fn done(change: &RuleChange) -> String {
             let all: Vec<_> = all.iter().map(ToString::to_string).collect();
             format!("set {} for {pattern} on all hosts", all.join(" and "))
         }
-        RuleChange::Claim(..) => format!("made this node the writer of {pattern}"),
+        RuleChange::Claim(..) => format!("made this host the writer of {pattern}"),
         RuleChange::Unset(_, keys) if keys.is_empty() => format!("removed the rules for {pattern}"),
         RuleChange::Unset(_, keys) => {
             let keys: Vec<_> = keys.iter().map(|key| key.name()).collect();

@@ -131,8 +131,8 @@ fn create(session: &Session, arguments: &CreateSnapshot, output: Output) -> Resu
         change(session, SnapshotChange::Create { name: name.clone(), is_copied: arguments.copy })?;
     let copies = match arguments.copy.then(|| await_copies(session, name, index)).transpose()? {
         None => String::new(),
-        Some(1) => ", with a copy on 1 node".to_owned(),
-        Some(nodes) => format!(", with a copy on {nodes} nodes"),
+        Some(1) => ", with a copy on 1 host".to_owned(),
+        Some(nodes) => format!(", with a copy on {nodes} hosts"),
     };
     match output {
         Output::Json => show_json(&SnapshotChanged { name, index })?,

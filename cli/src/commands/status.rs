@@ -215,7 +215,7 @@ mod tests {
             text,
             "/srv/shared (--addr 127.0.0.1:9001)\nOK  3/3 nodes\n\n\
              /srv/www (--addr 127.0.0.1:9002)\nNO-QUORUM  1/3 nodes\n\n\
-             /srv/mail (--addr 127.0.0.1:9003)\nThe node is still starting: it catches up.\n"
+             /srv/mail (--addr 127.0.0.1:9003)\nThe daemon is still starting: it catches up.\n"
         );
         assert_eq!(exit, Exit::NoQuorum, "the worst");
     }

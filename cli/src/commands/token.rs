@@ -181,7 +181,7 @@ fn create(arguments: &Create, session: &Session, form: Output) -> Result<Exit, C
     if let Some(address) = Token::parse(&token).and_then(|token| this_host(&token.address)) {
         say(format_args!(
             "pickbox: the token names {address}, which only this host can reach. To let other hosts join, \
-             restart this node with --host ADDRESS, and create another token."
+             restart this daemon with --host ADDRESS, and create another token."
         ));
     }
     Ok(Exit::Ok)

@@ -216,7 +216,7 @@ fn check_names(session: &Session, arguments: &UndoArguments) -> Result<(), CliEr
     if names.contains(&name.as_str()) {
         return Ok(());
     }
-    Err(not_found(format!("no node is called '{name}': the members are {}", names.join(", "))))
+    Err(not_found(format!("no host is called '{name}': the members are {}", names.join(", "))))
 }
 
 fn not_found(text: String) -> CliError {

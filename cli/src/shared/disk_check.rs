@@ -47,8 +47,8 @@ fn for_people(node: &str, report: &ScrubReport) -> String {
     }
     lines.extend((*absent > 0).then(|| {
         format!(
-            "note: this node lacks {absent} of the old versions, because they were overwritten in place, removed \
-             here, or are older than the node. `pickbox restore PATH` fetches them from other nodes\n"
+            "note: this host lacks {absent} of the old versions, because they were overwritten in place, removed \
+             here, or are from before it joined. `pickbox restore PATH` fetches them from other hosts\n"
         )
     }));
     let (bytes, repaired, problems) = (bytes_words(*bytes), repaired.count, problems.count);

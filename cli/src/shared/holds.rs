@@ -37,7 +37,7 @@ impl HoldList {
         match session.status() {
             Ok(report) => Self::in_report(report),
             Err(error) => Self {
-                gaps: vec![format!("The other nodes could not be asked: {error}")],
+                gaps: vec![format!("The other hosts could not be asked: {error}")],
                 ..Self::default()
             },
         }
@@ -82,7 +82,7 @@ impl HoldList {
     /// The list for people. `flags` choose the folder in its commands.
     pub(crate) fn text(&self, flags: &str, exemption: impl Fn(&HoldReport) -> String) -> String {
         let mut text = if self.holds.is_empty() && self.pins.is_empty() {
-            let nodes = if self.gaps.is_empty() { "any node" } else { "the nodes that answered" };
+            let nodes = if self.gaps.is_empty() { "any node" } else { "the hosts that answered" };
             format!(
                 "No deletions are held on {nodes}, and no overwrites. A new hold takes a few seconds to appear here.\n"
             )
@@ -94,8 +94,8 @@ impl HoldList {
             text
         } else {
             format!(
-                "{}The id begins with the node where the files were deleted. The other nodes still have them.\n\
-                 Run `pickbox approve ID` to delete them on all nodes, or `pickbox reject ID` to restore them.\n",
+                "{}The id begins with the host where the files were deleted. The other hosts still have them.\n\
+                 Run `pickbox approve ID` to delete them on all hosts, or `pickbox reject ID` to restore them.\n",
                 hold_table(&self.holds)
             )
         };
@@ -154,7 +154,7 @@ fn advice(hold: &HoldReport, flags: &str) -> String {
     let undo =
         undo_command(hold).map(|command| format!("\n  {command}{flags}")).unwrap_or_default();
     format!(
-        "\n{id}: {files} files were {what}. The other nodes still have them.\n\
+        "\n{id}: {files} files were {what}. The other hosts still have them.\n\
          To replicate the changes:\n  pickbox approve {id}{flags}\nTo restore the files:\n  pickbox reject {id}{flags}{undo}\n"
     )
 }
@@ -213,7 +213,7 @@ pub(crate) fn which<'a>(verb: &str, id: Option<&'a str>, all: bool) -> Result<&'
             Ok(id)
         }
         _ => Err(CliError::Usage(format!(
-            "Pass either the id of one hold (`pickbox {verb} ID`), or --all for all holds of this node. \
+            "Pass either the id of one hold (`pickbox {verb} ID`), or --all for all holds of this host. \
              `pickbox held` lists the ids."
         ))),
     }
@@ -394,7 +394,7 @@ mod tests {
         let mut list = HoldList::default();
         list.add(&node("web2", Reached::No, 301));
         assert!(
-            list.text("", summary).starts_with("No deletions are held on the nodes that answered,")
+            list.text("", summary).starts_with("No deletions are held on the hosts that answered,")
         );
         list.add(&node("web3", Reached::Silent, 301));
         list.add(&node("web4", Reached::Yes, 301));

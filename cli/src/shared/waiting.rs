@@ -63,7 +63,7 @@ impl Receivers {
         let mirrors = if self.mirrors { " and mirror" } else { "" };
         let hooks = if self.hooks { ", and their hooks have run" } else { "" };
         let up_to = index.map(|index| format!(" up to index {index}")).unwrap_or_default();
-        format!("Every member{mirrors} has all changes{of}{up_to}{hooks}.\n")
+        format!("Every host{mirrors} has all changes{of}{up_to}{hooks}.\n")
     }
 }
 
@@ -95,7 +95,7 @@ pub(crate) fn wait_with_progress(
     match with_progress(target, wait) {
         Err(CliError::Refused { code: code @ Code::Unreachable, text }) => {
             Err(CliError::Cluster(format!(
-                "Cannot wait for a node that is offline: {text} ({code}). It catches up when it returns."
+                "Cannot wait for a host that is offline: {text} ({code}). It catches up when it returns."
             )))
         }
         other => other.map(Index::get),

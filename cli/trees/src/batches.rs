@@ -59,13 +59,13 @@ impl fmt::Display for TaskRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Changed => "it was changed while this command ran",
-            Self::Gone => "its content could not be fetched from any node",
+            Self::Gone => "its content could not be fetched from any host",
             Self::Forgotten => "its content is gone: it was removed with `pickbox forget`",
             Self::Locked => "it is locked by another client",
             Self::Ignored => "it is ignored; `pickbox why PATH` names the rule",
             Self::NotADirectory => "one of its parents is not a directory",
             Self::IsADirectory => "a directory is in the way, or is not empty",
-            Self::NoSpace => "the disk of the node has no room for it",
+            Self::NoSpace => "the disk of the host has no room for it",
             Self::Successor => {
                 "it may be the successor of a deleted file that could not be restored"
             }

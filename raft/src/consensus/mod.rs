@@ -105,8 +105,8 @@ impl std::fmt::Display for Stop {
             Self::Asked => write!(f, "the replicated log was asked to stop"),
             Self::Disk(text) => f.write_str(text),
             Self::Fatal(text) => write!(f, "the replicated log cannot continue: {text}"),
-            Self::Lost { why, .. } => write!(f, "this node's state cannot be trusted: {why}"),
-            Self::Cloned { .. } => f.write_str("this node is a clone of a running member"),
+            Self::Lost { why, .. } => write!(f, "this host's state cannot be trusted: {why}"),
+            Self::Cloned { .. } => f.write_str("this host is a clone of a running member"),
             Self::Poll(error) => write!(f, "cannot poll: {error}"),
         }
     }
@@ -350,7 +350,7 @@ impl Consensus {
                 );
                 if self.rejections.agree_on_old_state(self.core.members(), self.core.id()) {
                     return Err(self.lost(
-                        "other members have seen a more recent run of this node, so its state \
+                        "other hosts have seen a more recent run of this host, so its state \
                  is a copy or an old image"
                             .to_owned(),
                     ));
@@ -595,7 +595,7 @@ impl Consensus {
             let (node, run) = (proposal.origin, proposal.incarnation);
             if node == self.core.id() && !self.transport.me().lineage.descends_from(run) {
                 return Err(self.lost(
-                    "another process is running with a copy of this node's state, or with a \
+                    "another process is running with a copy of this host's state, or with a \
                      newer version of it"
                         .to_owned(),
                 ));
@@ -732,16 +732,16 @@ fn member_for_status(member: &Member, committed: Option<&Members>) -> Member {
 fn in_words(fatal: Fatal) -> String {
     match fatal {
         Fatal::TwoLeaders { term, first, second } => format!(
-            "nodes {first} and {second} are both leader in term {term}, so a node has lost \
-             the record of its vote: stop the node whose state was restored or copied, \
+            "hosts {first} and {second} are both leader in term {term}, so a host has lost \
+             the record of its vote: stop the daemon whose state was restored or copied, \
              remove its state directory, and let it join again"
         ),
         Fatal::LogLost { acknowledged, last } => format!(
-            "this node acknowledged entry {acknowledged}, but its replicated log now ends at \
+            "this host acknowledged entry {acknowledged}, but its replicated log now ends at \
              {last}: its disk lost synced writes, or its state directory is an old copy"
         ),
         Fatal::CommittedConflict { at, ours, theirs } => format!(
-            "entry {at} is committed on this node with term {ours}, but has term {theirs} on \
+            "entry {at} is committed on this host with term {ours}, but has term {theirs} on \
              the leader; compare the state directories before you restart"
         ),
     }

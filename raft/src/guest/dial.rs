@@ -132,7 +132,7 @@ fn dial_as(
                 attempts += 1;
                 continue;
             }
-            Err(error) if is_closed(&error) => "the node closed the connection".to_owned(),
+            Err(error) if is_closed(&error) => "the daemon closed the connection".to_owned(),
             Err(error) => tls::in_words(&error),
         };
         return Err(DialError::Unreachable(reason));

@@ -91,12 +91,12 @@ impl Caller {
             }
             _ if list.confirmed.is_none_or(|at| at <= self.asked_at) => Decision::Wait,
             Some(_) => Decision::Refuse(
-                "the mirror token has expired, is used up or was revoked: create a new one on a member with \
+                "the mirror token has expired, is used up or was revoked: create a new one on a host of the cluster with \
                  `pickbox token create --mirror DIR`",
             ),
             None => Decision::Refuse(
                 "the cluster does not list this mirror, so it was revoked or never admitted: create a token on a \
-                 member with `pickbox token create --mirror DIR`, and pass it with --token-file",
+                 host of the cluster with `pickbox token create --mirror DIR`, and pass it with --token-file",
             ),
         }
     }
@@ -222,7 +222,7 @@ impl Reception {
     /// Tells a guest that has waited in vain to try again.
     pub(crate) fn put_off(stream: &mut Stream) {
         let reason =
-            "the node does not know this mirror, and cannot confirm that with the cluster now";
+            "the host does not know this mirror, and cannot confirm that with the cluster now";
         let _ = stream.write_vectored(&[IoSlice::new(&Admission::Later(reason.into()).encode())]);
     }
 }

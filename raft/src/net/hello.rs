@@ -184,33 +184,33 @@ impl std::fmt::Display for HandshakeRefusal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Version { ours } => {
-                write!(f, "version mismatch: the receiving node uses protocol {ours}")
+                write!(f, "version mismatch: the receiving host uses protocol {ours}")
             }
             Self::WrongCluster { ours } => {
-                write!(f, "wrong cluster: the receiving node belongs to cluster {ours}")
+                write!(f, "wrong cluster: the receiving host belongs to cluster {ours}")
             }
             Self::WrongNode { ours, name } => {
                 write!(f, "wrong node: the receiving node is number {ours}, {name:?}")
             }
-            Self::Loop => write!(f, "the address points to the connecting node itself"),
-            Self::UnknownNode => write!(f, "the receiving node knows no such member"),
+            Self::Loop => write!(f, "the address points to the connecting host itself"),
+            Self::UnknownNode => write!(f, "the receiving host does not know the sender"),
             Self::Malformed => write!(f, "malformed handshake"),
-            Self::UnknownKey => write!(f, "the receiving node knows no member with this key"),
+            Self::UnknownKey => write!(f, "the receiving host does not know this key"),
             Self::Removed { at, .. } => {
-                write!(f, "the connecting node was removed from the cluster (at index {at})")
+                write!(f, "the connecting host was removed from the cluster (at index {at})")
             }
             Self::OtherEpoch { ours } => {
-                write!(f, "the cluster was re-created: the receiving node is at epoch {ours}")
+                write!(f, "the cluster was re-created: the receiving host is at epoch {ours}")
             }
             Self::OldState => {
                 write!(
                     f,
-                    "the connecting node's state is a copy or an old image: a more recent \
-                     run of that node was seen"
+                    "the connecting host's state is a copy or an old image: a more recent \
+                     run of that host was seen"
                 )
             }
             Self::Twin => write!(f, "another process is already connected as the same node"),
-            Self::Cloned => write!(f, "the connecting node is a clone of a member"),
+            Self::Cloned => write!(f, "the connecting host is a clone of a member"),
             Self::NotAdmitted => write!(
                 f,
                 "no valid join token: it was already used, was revoked, has expired, or \

@@ -161,7 +161,7 @@ pub(crate) fn in_words(error: &io::Error) -> String {
             "the remote side uses another version of the protocol".to_owned()
         }
         Some(Error::AlertReceived(AlertDescription::AccessDenied)) => {
-            "the remote side expects another key than this node has".to_owned()
+            "the remote side expects another key than this host has".to_owned()
         }
         Some(error) => format!("TLS handshake failed: {error}"),
     }

@@ -61,7 +61,7 @@ fn log_fallback() {
         log::info!(
             "event=stepwise_renames text=\"this file system cannot swap two files \
              atomically: if a file is edited locally at the moment when an edit from another \
-             node arrives, one of the two edits can be lost\""
+             host arrives, one of the two edits can be lost\""
         );
     });
 }

@@ -43,9 +43,9 @@ pub enum FolderMismatch {
 impl fmt::Display for FolderMismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unmarked => f.write_str("it is not the directory that this node used last time"),
+            Self::Unmarked => f.write_str("it is not the directory that this host used last time"),
             Self::Copied => {
-                f.write_str("it is a copy of the directory that this node used last time")
+                f.write_str("it is a copy of the directory that this host used last time")
             }
             Self::Foreign(mark) => {
                 write!(f, "it is marked as belonging to another node: {}", mark.escape_debug())
@@ -84,7 +84,7 @@ impl fmt::Display for Fatal {
             Self::FolderMismatch(why) => write!(f, "wrong folder: {why}"),
             Self::FolderWentBack => f.write_str(
                 "the folder's file system was rolled back to a snapshot. Start pickboxd again, and it \
-                 brings the folder up to date from the other nodes",
+                 brings the folder up to date from the other hosts",
             ),
             Self::MarkUnreadable(errno) => write!(
                 f,

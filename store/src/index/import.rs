@@ -72,9 +72,9 @@ impl fmt::Display for ImportError {
                 f.write_str("a page arrived out of order or belongs to another state")
             }
             Self::Mismatch(what) => write!(f, "the state is inconsistent: {what}"),
-            Self::Older => f.write_str("the state is older than this node's"),
+            Self::Older => f.write_str("the state is older than this host's"),
             Self::Contradiction => f.write_str(
-                "the state contradicts what this node has committed, so one of the two is wrong",
+                "the state contradicts what this host has committed, so one of the two is wrong",
             ),
         }
     }

@@ -98,6 +98,6 @@ mod tests {
         };
         assert_eq!(since(&[7], 1), Some(7));
         assert_eq!(since(&[90, 0, 7], 3), Some(7));
-        assert_eq!(since(&[7], 3), None, "the others may lack what this node overwrote");
+        assert_eq!(since(&[7], 3), None, "the others may lack what this host overwrote");
     }
 }

@@ -166,7 +166,7 @@ impl fmt::Display for MirrorRefusal {
             Self::Taken(name) => write!(
                 f,
                 "a mirror named {name} exists already: choose another name with --node-id, or run `pickbox \
-                 mirrors revoke {name}` on a member and create a new token"
+                 mirrors revoke {name}` on a host of the cluster and create a new token"
             ),
             Self::OtherName(name) => {
                 write!(f, "the token admits only a mirror named {name}: pass --node-id {name}")
@@ -175,7 +175,7 @@ impl fmt::Display for MirrorRefusal {
                 "the mirror token has expired, is used up or was revoked: `pickbox token list` shows the valid ones",
             ),
             Self::NeedsUpgrade => f.write_str(
-                "the cluster still uses the format of an earlier version, which has no mirrors: upgrade all nodes, \
+                "the cluster still uses the format of an earlier version, which has no mirrors: upgrade all hosts, \
                  then run `pickbox finish-upgrade`",
             ),
             Self::TooMany => write!(

@@ -484,7 +484,7 @@ impl fmt::Display for PastRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NeedsUpgrade => f.write_str(
-                "this cluster does not record the exact past yet: upgrade all nodes, then run \
+                "this cluster does not record the exact past yet: upgrade all hosts, then run \
                  `pickbox finish-upgrade`",
             ),
             Self::TooEarly(index, wall_ms) => {

@@ -36,7 +36,7 @@ impl Writer {
             return Ok(Self { node: node.to_owned(), lock: None });
         }
         Err(format!(
-            "writer must be the name of a node, as `pickbox status` shows it, not {node:?}"
+            "writer must be the name of a host, as `pickbox status` shows it, not {node:?}"
         ))
     }
 }

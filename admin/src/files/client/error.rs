@@ -68,7 +68,7 @@ impl FileError {
 impl fmt::Display for FileError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unreachable(error) => write!(f, "cannot reach any node: {error}"),
+            Self::Unreachable(error) => write!(f, "cannot reach any host: {error}"),
             Self::Refused { code, text } => write!(f, "{text} ({code})"),
             Self::Unknown(error) => {
                 write!(
@@ -77,7 +77,7 @@ impl fmt::Display for FileError {
                      check before you retry"
                 )
             }
-            Self::Answer(text) => write!(f, "unexpected answer from the node: {text}"),
+            Self::Answer(text) => write!(f, "unexpected answer from the daemon: {text}"),
             Self::Damaged(text) => write!(f, "the received data is corrupt: {text}"),
             Self::Local(error) => error.fmt(f),
         }

@@ -87,7 +87,7 @@ fn unreached(node: &NodeReport, report: &StatusReport) -> Option<String> {
             // With a leader, a node that has moved finds the others by itself.
             let moved = if report.leader_id.is_none() {
                 ". If it runs at another address now, set join = \"HOST:PORT\" to that in this \
-                 host's settings, and restart this host"
+                 host's settings, and restart its daemon"
             } else {
                 ""
             };

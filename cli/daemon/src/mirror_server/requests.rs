@@ -92,7 +92,7 @@ fn refusal(answer: Answer) -> Refusal {
         ),
         Answer::Behind => Refusal::new(
             Code::Busy,
-            "this node is still catching up, so nothing was changed: try again, or use another node",
+            "this host is still catching up, so nothing was changed: try again, or use another host",
         ),
         other => engine_request::refusal(other),
     }

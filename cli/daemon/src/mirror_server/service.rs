@@ -118,7 +118,7 @@ impl MirrorService {
 
     fn receive(self: &Arc<Self>, guest: Guest) {
         let Some(seat) = self.register.seat(guest.key) else {
-            return guest.put_off("the node has too many connections of mirrors".to_owned());
+            return guest.put_off("the host has too many connections of mirrors".to_owned());
         };
         let service = Arc::clone(self);
         if let Err(error) = start_detached("mirror", move || service.admit(guest, &seat)) {
@@ -128,7 +128,7 @@ impl MirrorService {
 
     fn admit(&self, mut guest: Guest, seat: &Seat) {
         if self.is_removed() {
-            return guest.put_off("the node was removed from the cluster".to_owned());
+            return guest.put_off("the host was removed from the cluster".to_owned());
         }
         let (key, peer) = (guest.key, guest.peer);
         if let Some(preview) = guest.enrolment.take_if(|it| it.is_preview()) {

@@ -261,7 +261,7 @@ impl WriterState {
             now > request.arrived + request.terms().1.max(SEARCH_AWAITED_MIN)
         };
         for request in self.waiting.extract_if(.., is_late) {
-            let text = "the node is still looking for a place in the folder where you may write: try \
+            let text = "the host is still looking for a place in the folder where you may write: try \
                         again in a moment";
             request.ticket.answer(Err(Refusal::new(Code::Busy, text)));
         }

@@ -448,7 +448,7 @@ impl DaemonArguments {
         let start_mode = parse_start_mode(self.bootstrap, member, to_join)?;
         if self.rejoin && !matches!(start_mode, StartMode::Join(_)) {
             return Err(usage(
-                "--rejoin needs --join HOST:PORT or --token-file FILE, to know which member to ask.",
+                "--rejoin needs --join HOST:PORT or --token-file FILE, to know which host to ask.",
             ));
         }
         let owners = match (self.keep_owners, self.owners.as_deref()) {
@@ -677,7 +677,7 @@ fn advertised(
         (None, Some(name)) => ("--host", format!("{name}:{}", listen.port())),
         (None, None) if listen.ip().is_unspecified() => {
             return Err(usage(format!(
-                "--host {} listens on all addresses of this host, but the other nodes need one to connect \
+                "--host {} listens on all addresses of this host, but the other hosts need one to connect \
                  to. Also pass --advertise HOST:PORT.",
                 listen.ip()
             )));
@@ -747,7 +747,7 @@ fn parse_start_mode(
         (false, None, Some(_)) => Ok(StartMode::Join(None)),
         (true, None, None) => Ok(StartMode::Bootstrap),
         (true, ..) => Err(usage(
-            "--bootstrap cannot be combined with --join or --token-file. Start the first node of a cluster \
+            "--bootstrap cannot be combined with --join or --token-file. Start the first host of a cluster \
              with --bootstrap, and the others with --join HOST:PORT or --token-file FILE.",
         )),
         (false, Some(member), _) => Ok(StartMode::Join(Some(member))),
@@ -761,7 +761,7 @@ fn parse_owners(text: Option<&str>, daemon: Uid) -> Result<OwnerRule, CliError> 
         None | Some("own") => Ok(OwnerRule::Own),
         Some(how @ ("keep" | "numeric")) => Err(usage(format!(
             "--owners {how} needs root, because only root can change the owner of a file, and this daemon \
-             runs as user {daemon}. Start it as root, or remove the setting: files from other nodes then \
+             runs as user {daemon}. Start it as root, or remove the setting: files from other hosts then \
              belong to the daemon's user."
         ))),
         Some(other) => Err(usage(format!(
@@ -784,12 +784,12 @@ fn parse_existing_files(
 ) -> Result<ExistingFilesPolicy, CliError> {
     match (founds, merge, discard) {
         (_, true, true) => Err(usage(
-            "--merge cannot be combined with --discard-local. The first adds this node's files to the \
+            "--merge cannot be combined with --discard-local. The first adds this host's files to the \
              cluster, the second moves them aside.",
         )),
         (true, _, true) => Err(usage(
             "--discard-local cannot be combined with --bootstrap: a new cluster starts with the files of \
-             its first node.",
+             its first host.",
         )),
         (false, false, true) => Ok(ExistingFilesPolicy::Discard),
         (true, ..) | (_, true, _) => Ok(ExistingFilesPolicy::Merge),
@@ -860,7 +860,7 @@ pub fn default_state_dir(data_dir: &Path) -> Result<PathBuf, CliError> {
 
 fn no_port() -> CliError {
     usage(
-        "--port PORT is missing. It is the port on which the other nodes reach this one, for example --port 8001.",
+        "--port PORT is missing. It is the port on which the other hosts reach this one, for example --port 8001.",
     )
 }
 

@@ -77,7 +77,7 @@ impl MirrorNode {
             Request::Wait { .. } => Err(Refusal::new(
                 Code::Unsupported,
                 "a mirror can wait only for an index on its own host: pass the index, or run \
-                 `pickbox wait --mirrors` on a member",
+                 `pickbox wait --mirrors` on a host of the cluster",
             )),
             _ => Err(only_members()),
         }
@@ -85,7 +85,7 @@ impl MirrorNode {
 }
 
 fn only_members() -> Refusal {
-    let text = "this is a mirror, which only receives the present files: run this on a member";
+    let text = "this is a mirror, which only receives the present files: run this on a host of the cluster";
     Refusal::new(Code::Blocked, text)
 }
 

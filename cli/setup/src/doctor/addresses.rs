@@ -15,7 +15,7 @@ pub(super) fn checks(node: &CheckedNode, report: Option<&StatusReport>) -> Vec<C
     let missing = missing.map(|member| {
         let text = format!(
             "{} cannot be reached at {}. If it runs at another address now, set join = \"HOST:PORT\" to that \
-             in this node's settings, and restart this node",
+             in this host's settings, and restart its daemon",
             member.node_id, member.address
         );
         Check::unknown("address", text)

@@ -96,7 +96,7 @@ impl Survey {
         };
         let text = format!(
             "these extended attributes are not replicated, and a file loses them when a new version \
-             arrives from another node: {list}. {advice}"
+             arrives from another host: {list}. {advice}"
         );
         let example = shell_path(folder.join(OsStr::from_bytes(example.as_bytes())));
         Check::finding(WHAT, text, format!("getfattr -h -d -m - {example}    # shows them"))

@@ -69,7 +69,7 @@ fn judge_time(here: Duration, others: &[(Duration, &str)]) -> Option<Check> {
     let (there, other) = others.iter().max_by_key(|(there, _)| here.abs_diff(*there))?;
     let apart = here.abs_diff(*there);
     if apart <= CLOCKS_APART {
-        return Some(Check::ok("time", "the clock agrees with those of the other nodes"));
+        return Some(Check::ok("time", "the clock agrees with those of the other hosts"));
     }
     let which = if here < *there { "behind" } else { "ahead of" };
     let far = match apart.as_secs() / 60 {

@@ -222,7 +222,7 @@ impl ScratchDir {
             Err(error) => Check::unknown(
                 "attributes of users",
                 format!(
-                    "not supported, so this node does not store user.* attributes; everything else is \
+                    "not supported, so this host does not store user.* attributes; everything else is \
                      replicated ({error})"
                 ),
             ),
@@ -244,7 +244,7 @@ impl ScratchDir {
             Err(_) => Check::ok(
                 "exchange of files",
                 "not supported. If a file is edited here at the moment when an edit of it arrives from \
-                 another node, one of the two can be lost. ext4, XFS, Btrfs and ZFS 2.2 support it",
+                 another host, one of the two can be lost. ext4, XFS, Btrfs and ZFS 2.2 support it",
             ),
         }
     }
@@ -282,7 +282,7 @@ impl ScratchDir {
         }
         Check::finding(
             "case of names",
-            "this file system ignores case, so files named a and A on other nodes collide here",
+            "this file system ignores case, so files named a and A on other hosts collide here",
             "chattr -F DIR    # only for an empty directory on ext4; otherwise use another file system",
         )
     }

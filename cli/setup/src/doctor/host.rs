@@ -80,7 +80,7 @@ fn judge_clock(is_synchronised: Option<bool>) -> Check {
         Some(true) => Check::ok("clock", "synchronised"),
         Some(false) => Check::finding(
             "clock",
-            "not synchronised, so file times and the expiry of join tokens may differ between nodes",
+            "not synchronised, so file times and the expiry of join tokens may differ between hosts",
             "timedatectl set-ntp true",
         ),
         None => Check::unknown("clock", "cannot determine whether it is synchronised"),

@@ -215,10 +215,10 @@ impl RestoreStage {
 
 fn no_token(saved: &SavedFolder) -> CliError {
     let text = if saved.mirror {
-        "It needs one token for a mirror. Create that on a member with --mirror, write a space and this path after it, and \
+        "It needs one token for a mirror. Create that on a host of the cluster with --mirror, write a space and this path after it, and \
          pass it with --token-file."
     } else {
-        "It needs one join token. Run `pickbox token create --all-folders` on a member, and pass the result with \
+        "It needs one join token. Run `pickbox token create --all-folders` on a host of the cluster, and pass the result with \
          --token-file. If all hosts are lost, pass --bootstrap."
     };
     CliError::Usage(text.to_owned())

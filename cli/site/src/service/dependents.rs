@@ -67,7 +67,7 @@ pub fn before_departure(target: &Target, node: &str, how: Departure) -> Result<(
         }
         if lacks_voters {
             say(format_args!(
-                "Warning: without the vote of {node}, the service {name} stops when one more voter fails. A takeover needs three voters."
+                "Warning: without the vote of {node}, the service {name} stops when one more voting host fails. A takeover needs three voting hosts."
             ));
         }
     }

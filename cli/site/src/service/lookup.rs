@@ -76,7 +76,7 @@ fn lacks_records(session: &Session) -> Option<CliError> {
     let writers = &session.status().ok()?.writers;
     writers.iter().any(|it| it.is_service && it.service.is_none()).then(|| {
         CliError::Cluster(format!(
-            "The services of {} take no orders until the upgrade is finished. Upgrade all nodes, then run `pickbox \
+            "The services of {} take no orders until the upgrade is finished. Upgrade all hosts, then run `pickbox \
              finish-upgrade`.",
             session.folder_name()
         ))

@@ -65,7 +65,7 @@ pub fn before_undo(node: &UndoneNode<'_>) -> Result<Vec<String>, CliError> {
     let mut transcript =
         Transcript { is_json: node.is_json, dry_run: node.is_dry, ..Transcript::default() };
     withdraw(&physical(node.folder), &mut transcript)
-        .map_err(|error| CliError::Cluster(format!("{error} The node was not stopped.")))?;
+        .map_err(|error| CliError::Cluster(format!("{error} The daemon was not stopped.")))?;
     Ok(transcript.steps)
 }
 
@@ -148,7 +148,7 @@ impl Cluster {
         let (left, needed) = self.votes();
         if left == needed {
             transcript.warn(format!(
-                "without this node, the service {} stops when one more voter fails.",
+                "without this host, the service {} stops when one more voting host fails.",
                 service.label()
             ));
         }
@@ -182,7 +182,7 @@ impl Cluster {
         let mut advice = String::new();
         if let Some(ServiceRecord { directory, name: unit, .. }) = &service.service {
             transcript.plan(
-                &format!("The service {name} depends on this node"),
+                &format!("The service {name} depends on this host"),
                 vec![format!("stop {name} on {writer}")],
             );
             if !transcript.dry_run
@@ -190,10 +190,10 @@ impl Cluster {
             {
                 transcript.warn(error.to_string());
             }
-            advice = format!(" When the node is back, run `pickbox service start {name}`.");
+            advice = format!(" When the host is back, run `pickbox service start {name}`.");
             advice.extend(unit.iter().map(|unit| format!(" To make it a plain service instead, run this on {writer}: pickbox service remove {unit}")));
         }
-        transcript.warn(format!("the service {name} CANNOT RUN without this node. Its newest data is on {writer}.{advice}"));
+        transcript.warn(format!("the service {name} CANNOT RUN without this host. Its newest data is on {writer}.{advice}"));
     }
 }
 

@@ -75,7 +75,7 @@ fn a_slip_is_answered_with_what_was_meant() {
         ("pickbox cluster start --node 5", "Did you mean --nodes?"),
         ("pickbox node strat", "Did you mean start?"),
         ("pickbox start", "systemctl start pickboxd"),
-        ("pickbox pause status", "`pickbox status` shows which nodes are paused"),
+        ("pickbox pause status", "`pickbox status` shows which hosts are paused"),
         ("pickbox wait all", "Did you mean --all?"),
         ("pickbox wait --timeout soon", "Invalid value 'soon' for --timeout: expected a duration"),
         ("pickbox wait 1x site", "Invalid value '1x' for INDEX: expected a whole number."),

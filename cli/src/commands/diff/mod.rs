@@ -220,7 +220,7 @@ fn show_patch(node: &mut NodeClient, sections: &[PatchSection<'_>]) -> Result<Ex
         return Ok(Exit::Ok);
     }
     let text = format!(
-        "the diff is incomplete: no node that is online has both contents of the files listed above \
+        "the diff is incomplete: no host that is online has both contents of the files listed above \
          ({gone_count} in all)"
     );
     Err(CliError::Refused { code: Code::Gone, text })

@@ -111,7 +111,7 @@ pub(crate) fn export(arguments: &ExportArguments, shared: &SharedFlags) -> Resul
     }
     if tally.missing > 0 {
         let text = format!(
-            "the export lacks {}, listed above, whose content no node that is online has; the rest was exported",
+            "the export lacks {}, listed above, whose content no host that is online has; the rest was exported",
             files_words(tally.missing)
         );
         return Err(CliError::Refused { code: Code::Gone, text });

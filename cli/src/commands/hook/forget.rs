@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 pub(super) fn forget(name: &str, node: &str, shared: &SharedFlags) -> Result<Exit, CliError> {
     if check_name(node).is_err() {
         return Err(CliError::Usage(format!(
-            "{} is not the name of a node. `pickbox member list` shows the names.",
+            "{} is not the name of a host. `pickbox member list` shows the names.",
             shell_word(node)
         )));
     }

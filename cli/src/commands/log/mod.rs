@@ -138,7 +138,7 @@ pub(crate) fn log(arguments: &LogArguments, shared: &SharedFlags) -> Result<Exit
     let filter = LogFilter { node: arguments.node.as_deref(), since: since?, until: until? };
     let lines = read(&mut node, &path, &filter, freshness)?;
     if node.is_behind()? {
-        say("pickbox: the disk of this node is full, so the list lacks the newest changes.");
+        say("pickbox: the disk of this host is full, so the list lacks the newest changes.");
     }
     if lines
         .first()
@@ -178,7 +178,7 @@ fn check_names(
             format!("{} does not exist, and is not in the history", session.name(path))
         }
         Some(name) if !is_member(name) => format!(
-            "no member is called '{name}', and no such node changed anything in that period; \
+            "no host is called '{name}', and no such host changed anything in that period; \
              `pickbox member list` shows the names"
         ),
         _ => return Ok(()),

@@ -44,7 +44,7 @@ impl VersionChoice {
             Self::Side(take) => return Ok(conflicts.iter().map(|it| (*it, *take)).collect()),
             Self::Newer if versions.clone().any(|(_, side)| modified(side).is_none()) => {
                 return Err(
-                    "one version is a directory, or the node is too old to report times".to_owned()
+                    "one version is a directory, or the host is too old to report times".to_owned()
                 );
             }
             Self::Newer => versions.max_by_key(|(_, side)| modified(side)),
@@ -52,7 +52,7 @@ impl VersionChoice {
                 .filter(|(_, side)| side.node_id == *node)
                 .max_by_key(|(_, side)| side.index),
         };
-        let (kept, _) = kept.ok_or("that node wrote none of its versions")?;
+        let (kept, _) = kept.ok_or("that host wrote none of its versions")?;
         let mut requests: Vec<_> = conflicts.iter().map(|it| (*it, Take::Ours)).collect();
         if let Some(at) = kept {
             let (conflict, _) = requests.remove(at);

@@ -63,8 +63,8 @@ impl SnapshotHolders {
     pub(crate) fn cell(&self) -> String {
         let lost = match self.lost {
             0 => String::new(),
-            1 => "  incomplete: 1 file is on no node".to_owned(),
-            lost => format!("  incomplete: {lost} files are on no node"),
+            1 => "  incomplete: 1 file is on no host".to_owned(),
+            lost => format!("  incomplete: {lost} files are on no host"),
         };
         let forgotten = match self.forgotten {
             0 => String::new(),
@@ -207,7 +207,7 @@ pub(crate) fn await_copies(
             None if stuck_since.is_some_and(|since| clock::now() < since + STUCK_MAX) => {}
             None => {
                 return Err(CliError::Cluster(format!(
-                    "the snapshot @{name} was created, but not all nodes have a copy: {}. They copy it as \
+                    "the snapshot @{name} was created, but not all hosts have a copy: {}. They copy it as \
                      soon as they can; `pickbox status` shows what to do",
                     stuck.join("; ")
                 )));

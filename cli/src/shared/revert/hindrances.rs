@@ -98,12 +98,12 @@ fn own_edits(error: &CliError, unsent: Unsent) -> Option<String> {
     let text = harmless(&error.to_string());
     if unsent == Unsent::All && matches!(error.code(), Some(Code::Partial | Code::TimedOut)) {
         return Some(format!(
-            "some edits on this node are not committed, so they are not taken back: {text} Close the files or stop the \
+            "some edits on this host are not committed, so they are not taken back: {text} Close the files or stop the \
              program that writes them, and run this again."
         ));
     }
     say(format_args!(
-        "pickbox: some edits on the node are not committed, and stay as they are: {text}"
+        "pickbox: some edits on the host are not committed, and stay as they are: {text}"
     ));
     None
 }

@@ -197,7 +197,7 @@ impl JobSummary<'_> {
             )));
         }
         let hint = if count(TaskRefusal::Gone) > 0 {
-            " If a node is offline, it may have the missing contents."
+            " If a host is offline, it may have the missing contents."
         } else {
             ""
         };

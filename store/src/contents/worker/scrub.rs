@@ -306,8 +306,8 @@ impl ContentWorker {
         match self.parts.history.drop_damaged(content) {
             Ok(_) => {
                 report.repaired.add(format!(
-                    "the old version {content} was corrupt and was removed from this node; \
-                     other nodes may still have it"
+                    "the old version {content} was corrupt and was removed from this host; \
+                     other hosts may still have it"
                 ));
                 self.notify(ContentEvent::Corrupt(content));
             }

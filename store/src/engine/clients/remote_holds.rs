@@ -54,7 +54,7 @@ impl Engine {
         };
         let is_listing = matches!(question, PeerRequest::HeldFiles { .. });
         let Some(holder) = self.holder_of(&HoldChoice::One(hold)) else {
-            return Err(Answer::NoHold("the node of that hold has left the cluster".to_owned()));
+            return Err(Answer::NoHold("the host of that hold has left the cluster".to_owned()));
         };
         let name = self.member_name(holder);
         match self.cluster.peer_statuses.current(holder) {
@@ -71,7 +71,7 @@ impl Engine {
                  Nothing was changed. Try again when it is back"
             ))),
             Some(status) if !status.accepts_decisions => Err(Answer::Blocked(format!(
-                "{name} runs an older version of Pickbox, which does not accept decisions from other nodes. Nothing \
+                "{name} runs an older version of Pickbox, which does not accept decisions from other hosts. Nothing \
                  was changed. Run this command on {name}"
             ))),
             Some(_) if self.clients.barriers.decisions.len() >= SENT_MAX => Err(Answer::Busy),

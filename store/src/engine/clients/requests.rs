@@ -130,7 +130,7 @@ impl Engine {
 
     /// Answers all waiting clients, because the node stops.
     pub(in crate::engine) fn give_up_requests(&mut self) {
-        let answer = Answer::Unavailable("the node is stopping".into());
+        let answer = Answer::Unavailable("the daemon is stopping".into());
         for write in self.outbound.api_writes.take_all() {
             write.answer(answer.clone());
         }

@@ -52,8 +52,8 @@ impl Engine {
             Checked::NotYet => VersionRead::Later,
             Checked::Wrong if self.waits_for_space() => {
                 return refused(
-                    "this node lacks the content, and cannot fetch it because its disk is full: ask another \
-                     node with --addr",
+                    "this host lacks the content, and cannot fetch it because its disk is full: ask another \
+                     host with --addr",
                 );
             }
             Checked::Wrong if version.fetches >= FETCHES_MAX => {
@@ -234,8 +234,8 @@ impl Engine {
         reason: FetchFailure,
     ) {
         let why = match reason {
-            FetchFailure::NobodyHasIt => "no reachable node still has the content",
-            FetchFailure::NobodyReachable => "no other node can be reached",
+            FetchFailure::NobodyHasIt => "no reachable host still has the content",
+            FetchFailure::NobodyReachable => "no other host can be reached",
             FetchFailure::NoSpace => "the disk is full",
             FetchFailure::Disk => "a disk error occurred",
             FetchFailure::Busy => "too many files are being fetched; try again later",

@@ -119,7 +119,7 @@ impl Engine {
                     .map(|(id, version)| format!("{} ({version})", self.member_name(*id)))
                     .collect();
                 (request.reply)(Answer::Blocked(format!(
-                    "nothing was changed, because these members run an older version or did \
+                    "nothing was changed, because these hosts run an older version or did \
                      not answer: {}. Upgrade or start them, then try again",
                     names.join(", ")
                 )));

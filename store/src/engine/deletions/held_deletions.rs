@@ -286,7 +286,7 @@ pub(super) fn chosen(
 ) -> Result<Vec<u32>, String> {
     match choice {
         HoldChoice::All if pending.held_count() == 0 => Err(format!(
-            "nothing is held on {node_name}. To decide about the deletions of another node, pass the id of its \
+            "nothing is held on {node_name}. To decide about the deletions of another host, pass the id of its \
              hold; `pickbox held` lists the ids"
         )),
         HoldChoice::All => Ok(pending.holds().collect()),
@@ -294,7 +294,7 @@ pub(super) fn chosen(
             let (node, number) = id.rsplit_once('-').unwrap_or((node_name, id));
             if node != node_name {
                 return Err(format!(
-                    "there is no hold {id}, because no member is named {node}; `pickbox held` lists the ids"
+                    "there is no hold {id}, because no host is named {node}; `pickbox held` lists the ids"
                 ));
             }
             let held = pending.holds().find(|held| number.parse() == Ok(*held));

@@ -156,7 +156,7 @@ pub(in crate::engine) fn check(
         (Ok(()), _) if known.is_none() => Standing::First,
         (Ok(()), _) if stamp::has_gone_back(index, state)? => {
             log::warn!(
-                "event=folder_went_back action=\"the folder is brought up to date from the other nodes\""
+                "event=folder_went_back action=\"the folder is brought up to date from the other hosts\""
             );
             Standing::Anew
         }

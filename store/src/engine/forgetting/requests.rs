@@ -18,7 +18,7 @@ impl Engine {
         let Query::Forget(path, mode) = request.query.clone() else { return Ok(()) };
         if self.index.level() < Level::RULES {
             (request.reply)(Answer::Blocked(
-                "versions can be forgotten only after the upgrade is finished: update all nodes and run \
+                "versions can be forgotten only after the upgrade is finished: update all hosts and run \
                  `pickbox finish-upgrade`. Nothing was changed"
                     .to_owned(),
             ));

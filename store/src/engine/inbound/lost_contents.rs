@@ -150,7 +150,7 @@ impl Engine {
         }
         if let Some(path) = first {
             log::error!(
-                "event=content_gone files={ended} first=\"{path}\" text=\"no member has the \
+                "event=content_gone files={ended} first=\"{path}\" text=\"no host has the \
                  content of these files any more: they are reverted to an older version if \
                  there is one, and otherwise removed from the cluster\""
             );

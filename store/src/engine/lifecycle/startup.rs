@@ -189,7 +189,7 @@ impl Engine {
         self.load_filling()?;
         if self.disk.state.has_new_history() && self.index.position().index.get() > 0 {
             log::warn!(
-                "event=history_lost action=\"fetching the old versions from the other nodes\""
+                "event=history_lost action=\"fetching the old versions from the other hosts\""
             );
             self.begin_backfill(LogIndex::ZERO)?;
         } else {

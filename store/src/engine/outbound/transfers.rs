@@ -123,10 +123,10 @@ impl Transfers {
         };
         match why {
             FetchFailure::NobodyHasIt => {
-                format!("no reachable node has its content {content}; the request will be retried")
+                format!("no reachable host has its content {content}; the request will be retried")
             }
             FetchFailure::NobodyReachable => {
-                format!("the nodes that may have its content {content} cannot be reached")
+                format!("the hosts that may have its content {content} cannot be reached")
             }
             FetchFailure::NoSpace => {
                 format!("the disk has no space for its content {content}: free some space")

@@ -105,7 +105,7 @@ impl Engine {
                 self.ending.waiting.push((request, until_ms));
             } else {
                 (request.reply)(Answer::Blocked(
-                    "the contents of the snapshot are removed from this node, but its disk is still too full to \
+                    "the contents of the snapshot are removed from this host, but its disk is still too full to \
                      record the deletion: delete more snapshots or free other space, and run this again"
                         .to_owned(),
                 ));

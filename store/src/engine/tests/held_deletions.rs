@@ -529,7 +529,7 @@ fn a_decision_that_does_not_name_the_hold_leaves_it_alone() {
         (hold("1"), "node1 has no hold 1"),
         (hold("node2-7"), "node2 has no hold node2-7"),
         (hold("node3-1"), "node3 has no hold node3-1"),
-        (hold("node9-1"), "no member is named node9"),
+        (hold("node9-1"), "no host is named node9"),
     ] {
         for query in [Query::Approve(choice.clone()), Query::Reject(choice)] {
             let answer = fleet.ask(0, query);

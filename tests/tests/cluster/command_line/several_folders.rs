@@ -9,7 +9,7 @@ use crate::support::two_folders::TwoFolders;
 fn sync_vouches_for_all_folders_and_prints_the_index_of_the_default_one() {
     let Some(mut host) = TwoFolders::start() else { return };
     host.must("mkdir /srv/shared/nginx /srv/html/blog; echo good >/srv/shared/nginx/conf");
-    host.says("pickbox sync --mirrors", 0, "/srv/shared: Every member and mirror");
+    host.says("pickbox sync --mirrors", 0, "/srv/shared: Every host and mirror");
     host.must("pickbox mkdir /srv/shared/a; pickbox mkdir /srv/shared/b");
     for command in ["sync", "sync --json", "flush", "held --json"] {
         let bare = host.must(&format!("pickbox {command} 2>/dev/null"));
@@ -25,14 +25,14 @@ fn sync_vouches_for_all_folders_and_prints_the_index_of_the_default_one() {
             1,
             "/srv/shared: The hooks did not",
         );
-        assert!(!said.contains("Every member") && !said.contains("\"index\""), "{said}");
+        assert!(!said.contains("Every host") && !said.contains("\"index\""), "{said}");
     }
     host.says("(cd /srv; pickbox sync --hooks shared/nginx)", 1, "/srv/shared: The hooks");
     host.must("pickbox sync --hooks blog && pickbox sync --hooks /srv/html");
     host.must("(cd /srv/html; pickbox sync --hooks) && PICKBOX_FOLDER=html pickbox sync --hooks");
 
     host.says("as_user pickbox sync --hooks", 1, "(denied)");
-    host.says("chown 65534 /srv/html/blog; as_user pickbox sync --hooks", 0, "Every member");
+    host.says("chown 65534 /srv/html/blog; as_user pickbox sync --hooks", 0, "Every host");
     host.says(
         "chown 65534 /srv/shared/nginx; as_user pickbox sync --hooks",
         1,
@@ -62,7 +62,7 @@ fn only_a_further_folder_may_be_stopped() {
         assert!(!host.says(command, 0, "/srv/shared").contains("html"));
     }
     host.must("by_hand mail 8003 --bootstrap");
-    assert!(!host.says("pickbox sync", 0, "/srv/mail: Every member").contains("index"));
+    assert!(!host.says("pickbox sync", 0, "/srv/mail: Every host").contains("index"));
     for command in ["pickbox sync --json", "pickbox approve --all"] {
         host.says(command, 64, "--folder /srv/shared or --folder /srv/mail");
     }

@@ -154,6 +154,6 @@ fn an_overwrite_on_all_nodes_is_reported_unless_the_snapshot_was_copied() {
     overwrite_everywhere(3);
     await_output(&cluster, 1, &["status"], "1 snapshot is incomplete");
     await_output(&cluster, 1, &["snapshot", "list"], "0/3");
-    await_output(&cluster, 1, &["snapshot", "list"], "1 file is on no node");
+    await_output(&cluster, 1, &["snapshot", "list"], "1 file is on no host");
     await_output(&cluster, 1, &["snapshot", "list"], "3/3");
 }

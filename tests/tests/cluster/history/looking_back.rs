@@ -212,7 +212,7 @@ fn the_log_names_the_host_of_every_kind_of_change() {
         0,
         &["from blog", "mode 0644 -> 0666"],
     );
-    cluster.assert_prints(0, &["log", "--node", "node9"], 1, &["no member is called"]);
+    cluster.assert_prints(0, &["log", "--node", "node9"], 1, &["no host is called"]);
     cluster.assert_prints(0, &["log", "moved/never"], 1, &["is not in the history"]);
     let table = run(&cluster, 0, "pickbox log moved/a");
     assert_eq!(table.matches(" current ").count(), 1, "{table}");

@@ -152,7 +152,7 @@ fn an_undo_takes_back_one_node_and_lists_the_later_work_of_others() {
         1,
         &["undo", "--node", "web9", "--since", "1h"],
         1,
-        &["no node is called"],
+        &["no host is called"],
     );
     assert_tree(&cluster, &after);
 }

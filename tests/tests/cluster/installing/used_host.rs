@@ -100,7 +100,7 @@ fn a_node_gets_back_what_was_deleted_in_its_work_directory() {
     for version in &versions[..2] {
         // The host that overwrites a large file has no copy of it.
         cluster.write(1, "photo", version);
-        cluster.assert_prints(1, &["sync"], 0, &["Every member has all changes up to index"]);
+        cluster.assert_prints(1, &["sync"], 0, &["Every host has all changes up to index"]);
     }
     set_mode(&work, 0o755);
     cluster.await_that("it is closed again", |_| mode(&work) == 0o700);

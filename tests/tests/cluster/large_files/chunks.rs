@@ -122,7 +122,7 @@ fn fsck_counts_the_old_versions_that_a_node_does_not_have() {
     assert!(
         pickbox(&cluster, 1, &["fsck"])
             .1
-            .starts_with("note: this node lacks 150 of the old versions")
+            .starts_with("note: this host lacks 150 of the old versions")
     );
 }
 

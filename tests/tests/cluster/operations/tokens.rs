@@ -203,7 +203,7 @@ fn a_member_s_place_is_taken_with_a_token_for_its_name_only() {
         cluster.status(third).is_some_and(|report| report.is_removed)
     });
     let flushed = cluster.ask(third, "FLUSH timeout 1").unwrap();
-    assert!(flushed.starts_with("ERROR blocked: this node was removed"), "{flushed}");
+    assert!(flushed.starts_with("ERROR blocked: this host was removed"), "{flushed}");
     assert_eq!(cluster.member(0, "node3").unwrap().number, new.number);
 }
 

@@ -73,10 +73,10 @@ impl Addition {
         }
         match self.status.members.iter().filter(|it| it.role == MemberRole::Voter).count() {
             _ if self.role != Role::First => {}
-            1 => warnings.push("the cluster has one voter. A takeover needs three.".to_owned()),
+            1 => warnings.push("the cluster has one voting host. A takeover needs three.".to_owned()),
             2 => return refuse(
-                "The cluster has two voters. Both are needed for a majority, so the service would stop when either \
-                 host fails. Add a third node, which need not run the service.".to_owned(),
+                "The cluster has two voting hosts. Both are needed for a majority, so the service would stop when either \
+                 host fails. Add a third host, which need not run the service.".to_owned(),
             ),
             _ => {}
         }
@@ -212,11 +212,11 @@ impl Addition {
     fn check_cluster(&self) -> Result<(), CliError> {
         let me = &self.status.node_id;
         if self.level().is_some_and(|it| it < Level::SERVICES) {
-            return refuse("The cluster cannot add services until its upgrade is finished. Upgrade all nodes, then run `pickbox finish-upgrade`.".to_owned());
+            return refuse("The cluster cannot add services until its upgrade is finished. Upgrade all hosts, then run `pickbox finish-upgrade`.".to_owned());
         }
         if !self.note.layout.parts.is_empty() && self.level().is_some_and(|it| it < Level::DEFAULTS)
         {
-            return refuse("A service can have only one unit and one directory until the upgrade is finished. Upgrade all nodes, then run `pickbox finish-upgrade`.".to_owned());
+            return refuse("A service can have only one unit and one directory until the upgrade is finished. Upgrade all hosts, then run `pickbox finish-upgrade`.".to_owned());
         }
         let problem = self.status.reasons.iter().find(|it| it.bars_takeover_by(me));
         problem.map_or(Ok(()), |it| {

@@ -100,7 +100,7 @@ impl Addition {
                 it.place.display(),
                 it.point.display()
             ),
-            Step::Send => "wait until a majority of the nodes has the data".to_owned(),
+            Step::Send => "wait until a majority of the hosts has the data".to_owned(),
             Step::Renew => format!(
                 "write {}, and restart {}, with {name} if that runs here",
                 settings::path_of(name).display(),
@@ -153,7 +153,7 @@ impl Addition {
     fn copy(&self, DataMount { place, point }: &DataMount) -> Result<(), CliError> {
         let staging = self.node.staging(&self.note.units.name).ok_or_else(|| {
             CliError::Cluster(
-                "The node has no work directory on the disk of its folder. See `pickbox doctor`."
+                "The host has no work directory on the disk of its folder. See `pickbox doctor`."
                     .to_owned(),
             )
         })?;

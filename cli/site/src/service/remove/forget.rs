@@ -52,7 +52,7 @@ impl RemoveService {
             transcript.result(format!("Nothing to do: {name} is not expected on {shown}."));
         } else {
             return Err(CliError::Cluster(format!(
-                "There is no member {shown}. `pickbox member list` shows the names."
+                "There is no host {shown}. `pickbox member list` shows the names."
             )));
         }
         transcript.finish()

@@ -43,7 +43,7 @@ pub(super) fn refusal(note: &Note, sight: &Sight) -> CliError {
         }
         (Contact::Majority, None) => "the cluster has no record of it",
         (Contact::Alone, _) => "the daemon is not running or reaches no majority",
-        (Contact::Excluded, _) => "this node is no longer a member",
+        (Contact::Excluded, _) => "this host is no longer a member",
     };
     CliError::Cluster(format!(
         "{name} was not removed: {why}, so another host may run it. {whereabouts}\n\

@@ -230,7 +230,7 @@ impl ServiceReview<'_> {
                 None => "`pickbox export PATH --at TIME` saves the files that are left.".to_owned(),
             };
             return format!(
-                "No moment nearby was found that can be restored whole. Start any node that is offline, or try an \
+                "No moment nearby was found that can be restored whole. Start any host that is offline, or try an \
                  older snapshot. {advice}"
             );
         };

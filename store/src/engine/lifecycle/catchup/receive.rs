@@ -103,7 +103,7 @@ impl Engine {
         let receiver = self.lifecycle.catchup.receiver.as_ref();
         let from = receiver.map(|receiver| receiver.from).unwrap_or_default();
         log::error!("event=state_refused from={from} error=\"{error}\"");
-        self.restart_transfer(Some(format!("the state sent by node {from} was rejected: {error}")))
+        self.restart_transfer(Some(format!("the state sent by host {from} was rejected: {error}")))
     }
 
     fn install_state(&mut self) -> Result<(), Fatal> {
