@@ -143,12 +143,12 @@ proptest! {
 
 #[test]
 fn another_host_gets_the_path_if_it_has_the_same_and_the_wrong_host_does_no_harm() {
-    let mut report = StatusReport { data_dir: Some("/srv/www".to_owned()), ..healthy() };
+    let mut report = StatusReport { data_dir: Some("/srv/www".to_owned()), ..report() };
     let advice =
         "`pickbox resume` on node2, `pickbox held` on any host, `pickbox hook remove a` on node2";
     let advised = [0, 1].map(|count| {
         report.counters.insert(OTHER_PATHS.to_owned(), count);
-        let text = Adviser::of(&report).message(advice);
+        let text = Adviser { old_hosts: Vec::new(), ..Adviser::of(&report) }.message(advice);
         text.split(['`', ' ']).filter(|it| it.contains(['/', '0'])).collect::<Vec<_>>().join(" ")
     });
     assert_eq!(

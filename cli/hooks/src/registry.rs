@@ -279,7 +279,7 @@ impl HookFiles {
             check_writers(place)?;
         }
         if let Some(program) = job.command.first().map(Path::new).filter(|it| it.is_absolute()) {
-            let why = "Every member could change this program, and so run anything on this host. Copy it to a \
+            let why = "Every host could change this program, and so run anything on this host. Copy it to a \
                        directory such as /usr/local/bin";
             refuse_within(&folders, program, why)?;
         }

@@ -787,6 +787,6 @@ mod tests {
         let lost = in_words(lost);
         assert!(lost.contains("entry 9") && lost.contains("ends at 4"), "{lost}");
         let two = in_words(Fatal::TwoLeaders { term: Term::new(7), first, second });
-        assert!(two.contains("nodes 1 and 2") && two.contains("remove its state"), "{two}");
+        assert!(two.contains("hosts 1 and 2") && two.contains("remove its state"), "{two}");
     }
 }

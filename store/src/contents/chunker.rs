@@ -18,18 +18,37 @@ pub(crate) struct Chunker {
     size: u64,
     chunks: Vec<Chunk>,
     hasher: Hasher,
+    /// A tree that may name the same bytes, and their tree so far.
+    former: Option<(ContentId, Hasher)>,
     /// The chunks that probably come next, in reverse order.
     expected: Vec<Chunk>,
 }
 
 impl Chunker {
     pub(crate) fn new(size: u64) -> Self {
-        Self { size, chunks: Vec::new(), hasher: Hasher::default(), expected: Vec::new() }
+        Self {
+            size,
+            chunks: Vec::new(),
+            hasher: Hasher::default(),
+            former: None,
+            expected: Vec::new(),
+        }
     }
 
     /// Has the content named by an id of the same kind as this one.
     pub(crate) fn name_like(&mut self, id: ContentId) {
         self.hasher = Hasher::like(id);
+    }
+
+    /// Has the content compared with a version that is named by a tree. This must come before the first bytes.
+    pub(crate) fn compare_with(&mut self, tree: ContentId) {
+        self.former = Some((tree, Hasher::tree()));
+    }
+
+    /// That tree, if all bytes were taken and it names them.
+    pub(crate) fn equal_tree(&self) -> Option<ContentId> {
+        let (tree, hasher) = self.former.as_ref()?;
+        (self.rest() == 0 && hasher.clone().finish() == *tree).then_some(*tree)
     }
 
     /// Where the next bytes must begin.
@@ -64,6 +83,7 @@ impl Chunker {
                 super::costs::hashed(taken);
                 self.hasher.update(taken);
             }
+            self.former.iter_mut().for_each(|(_, hasher)| hasher.update(taken));
             // A short rest is split faster than its chunks are looked up.
             if known.is_none() && (!is_all || after.len() > CHUNK_BYTES_MAX) {
                 self.expected = successors(&chunk);

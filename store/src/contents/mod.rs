@@ -228,6 +228,16 @@ pub struct OfferRequest {
     pub quorum: Quorum,
 }
 
+impl OfferRequest {
+    /// The former version of a file of the folder, if that is named by a tree. If the file still has its bytes, the
+    /// offer is held under that name.
+    #[must_use]
+    pub fn former_tree(&self) -> Option<ContentId> {
+        let is_live = matches!(self.file, OfferedFile::Live(_));
+        self.basis.filter(|it| it.is_tree() && is_live && !matches!(self.reading, Reading::Like(_)))
+    }
+}
+
 /// How the engine takes a fetched content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchForm {

@@ -105,6 +105,13 @@ impl Services {
         self.0.iter().any(|it| path.is_within(&it.directory) && it.uses_cuts())
     }
 
+    /// The time of the last cut of the service whose directory has this path, if the level keeps that.
+    #[must_use]
+    pub fn last_cut_ms_above(&self, path: &RelPath) -> Option<u64> {
+        let (_, details) = self.1.iter().find(|(directory, _)| path.is_within(directory))?;
+        details.turns.iter().filter_map(|it| it.last_cut_ms).max()
+    }
+
     /// Whether the records are within their limit.
     #[must_use]
     pub fn fits(&self) -> bool {

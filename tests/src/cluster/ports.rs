@@ -1,6 +1,6 @@
 //! Ports that nobody uses.
 
-use std::net::TcpListener;
+use std::net::TcpStream;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Below the range from which the kernel takes the ports of outgoing connections
@@ -32,7 +32,8 @@ pub fn free() -> u16 {
         let step = next();
         let port = FIRST + start.wrapping_add(step) % COUNT;
         let port = u16::try_from(port).expect("below 30000");
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+        // A trial listener could live on in the child that another test forks just then, and keep the port taken.
+        if TcpStream::connect(("127.0.0.1", port)).is_err() {
             return port;
         }
     }

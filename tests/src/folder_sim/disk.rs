@@ -9,16 +9,14 @@ use pickbox_store::folder::simulated::FileSystem;
 use pickbox_store::hasher::Hasher;
 use pickbox_store::record::Body;
 
+use super::services::replicated_bytes;
 use crate::attributes::in_words;
 
 thread_local! {
     static HASHES: RefCell<BTreeMap<Vec<u8>, ContentId>> = const { RefCell::new(BTreeMap::new()) };
-    /// The SHA-256 for the tree of each large content that a judge has seen on a disk.
+    /// The SHA-256 for the tree of each content that a judge has seen on a disk.
     static TREES: RefCell<BTreeMap<ContentId, ContentId>> = const { RefCell::new(BTreeMap::new()) };
 }
-
-/// No smaller file is patched on a simulated disk.
-const PATCHED_BYTES_MIN: usize = 64 * 1024;
 
 /// Forgets the contents of earlier seeds.
 pub(super) fn forget_hashes() {
@@ -42,11 +40,10 @@ pub(super) fn plain_body(body: &Body) -> Body {
 
 fn hash_anew(bytes: &[u8]) -> ContentId {
     let content = ContentId::of(bytes);
-    if bytes.len() >= PATCHED_BYTES_MIN {
-        let mut tree = Hasher::tree();
-        tree.update(bytes);
-        TREES.with_borrow_mut(|trees| trees.insert(tree.finish(), content));
-    }
+    // A file of any size has a tree if it has taken the place of a patched one.
+    let mut tree = Hasher::tree();
+    tree.update(bytes);
+    TREES.with_borrow_mut(|trees| trees.insert(tree.finish(), content));
     content
 }
 
@@ -116,8 +113,8 @@ pub(super) fn bodies(fs: &FileSystem, top: &str) -> BTreeMap<String, Body> {
                 }
                 Kind::Symlink => Body::Symlink { target: fs.read_link(&path).unwrap_or_default() },
                 Kind::File => {
-                    let content = hash(&fs.read(&path).unwrap_or_default());
-                    Body::File { size: stat.size, content }
+                    let Some(bytes) = replicated_bytes(fs, &path) else { continue };
+                    Body::File { size: stat.size, content: hash(&bytes) }
                 }
                 Kind::Special => continue,
             };

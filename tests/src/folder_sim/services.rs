@@ -27,9 +27,11 @@ use pickbox_store::services::{ServiceOrder, ServiceRecord, TurnPhase};
 use pickbox_supervisor::machine::Time;
 
 pub(super) use self::cuts::Workload;
+pub(super) use self::cuts::database::{recovered, replicated_bytes};
 use self::incidents::{HINDRANCES, INTERRUPTIONS};
 use self::site::Site;
 use super::features::Feature;
+use super::people::lock;
 use super::world::World;
 
 /// The directory of the service on each disk.
@@ -68,7 +70,9 @@ impl World {
         self.end_former_defaults()?;
         self.settle(1)?;
         if self.features.has(Feature::Database) {
-            cuts::database::install(&self.hosts[0].fs).map_err(|errno| errno.to_string())?;
+            let contents =
+                cuts::database::install(&self.hosts[0].fs).map_err(|errno| errno.to_string())?;
+            lock(&self.written).finished.extend(contents);
             self.settle(1)?;
         }
         let mut site = Site::new(self);

@@ -17,14 +17,13 @@ function figures(writer, { conditions }) {
   let check = badge('none');
   if (ailment?.is_failure) check = badge('failing', 'bad');
   else if (hasCheck) check = hasStarted ? badge('passes', 'ok') : badge('not passed yet');
-  const lag = writer.is_running && typeof writer.unsent_ms === 'number' ? duration(writer.unsent_ms) : '–';
   const values = {
     [writer.is_running ? 'Runs on' : 'Last ran on']: writer.writer,
     Standby: standbyWords(writer),
     Address: addresses.join(', ') || 'none',
     Check: check,
-    Cuts: cutWords(writer),
-    Lag: lag,
+    Cuts: cutWords({ ...writer, unsent_ms: null }),
+    Lag: writer.is_running && typeof writer.unsent_ms === 'number' ? `${(writer.unsent_ms / 1000).toFixed(1)} s` : '–',
   };
   return make('div', { class: 'card stack' }, facts(values, 'figures'), ailment && notice(...withCode(`On ${writer.writer}, ${harmless(ailment.text)}.`)));
 }
@@ -39,7 +38,7 @@ function lossWords({ from, to, cut_ms: ms }) {
 /** @param {Takeover[]} takeovers */
 function takeoverTable(takeovers) {
   const rows = takeovers.map((it) => [`${it.from.node} → ${it.to.node}`, time(it.to.began_ms), harmless(it.cause), lossWords(it)]);
-  return titledTable('Takeovers', { Hosts: 'name', Time: 'figure', Cause: 'long', Data: 'long' }, rows.reverse());
+  return titledTable('Takeovers', { Hosts: '', Time: 'figure', Cause: 'long', Data: 'long' }, rows.reverse());
 }
 
 /** @param {Turn[]} turns */

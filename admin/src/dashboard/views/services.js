@@ -46,7 +46,8 @@ export function cutWords({ is_running: isRunning, service, cuts, unsent_ms: lag 
   const mode = (isRunning && service?.turns.at(-1)?.cuts) || '–';
   if (mode === 'failed') return badge(mode, 'bad');
   if (mode !== 'on' || !cuts?.pauses) return mode;
-  return `pause ${Math.ceil(cuts.median_pause_us / 1000)} ms, lag ${((lag ?? 0) / 1000).toFixed(1)} s`;
+  const behind = typeof lag === 'number' ? `, lag ${(lag / 1000).toFixed(1)} s` : '';
+  return `pause ${Math.ceil(cuts.median_pause_us / 1000)} ms${behind}`;
 }
 
 /** @param {Writer} writer */

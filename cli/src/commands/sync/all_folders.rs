@@ -126,7 +126,7 @@ fn show_success(synced: &[(&FolderSync, u64)], shared: &SharedFlags) -> Result<E
             for (other, _) in others {
                 say(format_args!("pickbox: {}", other.line().trim_end()));
             }
-            say(format_args!("pickbox: {}:", first.session.folder_name()));
+            say(format_args!("pickbox: the next line is about {}.", first.session.folder_name()));
             first.job.show(*index, &first.below, shared.output())
         }
         _ if shared.json => Err(CliError::Usage(format!(

@@ -199,7 +199,7 @@ fn neighbouring_versions_talk_until_a_newer_protocol_is_required() {
         (THIS, Required::Before, &new, &new),
         (THIS, Required::After, &new, &new),
     ] {
-        let case = format!("a host that speaks {them:?}, required: {required:?}");
+        let case = format!("a node that speaks {them:?}, required: {required:?}");
         assert_eq!(&dialed_by(them, required), when_they_dial, "dialed by {case}");
         assert_eq!(&dials(them, required), when_they_are_dialed, "dials {case}");
     }

@@ -167,7 +167,7 @@ impl Node {
     }
 
     pub(crate) fn order(&self, order: Order) {
-        self.orders.send(order).expect("the daemon runs");
+        self.orders.send(order).expect("the node runs");
         self.waker.wake();
     }
 

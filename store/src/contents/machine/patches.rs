@@ -1,6 +1,7 @@
 //! What the protocol knows of [patches](crate::patches). To it they are contents; the worker makes versions of them.
 
 use super::{Machine, PullKey};
+use crate::content_id::ContentId;
 use crate::contents::{Reading, Ticket};
 use crate::name::RelPath;
 use crate::zones::Zone;
@@ -12,6 +13,11 @@ impl Machine {
             .active
             .get(&ticket)
             .is_some_and(|it| matches!(it.request.reading, Reading::Patch(_)))
+    }
+
+    /// The former version of a file that is offered from the folder, if that is named by a tree.
+    pub(crate) fn former_tree(&self, ticket: Ticket) -> Option<ContentId> {
+        self.offers.active.get(&ticket)?.request.former_tree()
     }
 
     /// The path of the offer that is being pulled. `None` once the pull has ended.

@@ -77,7 +77,7 @@ impl ContentWorker {
         None
     }
 
-    fn report(&mut self, event: ContentEvent) {
+    fn report(&mut self, mut event: ContentEvent) {
         if self.patches.take_event(&event) {
             return;
         }
@@ -87,6 +87,12 @@ impl ContentWorker {
         {
             let is_shared = holders.iter().any(|node| *node != self.parts.node);
             self.database_is_held(copy.clone(), *content, is_shared);
+        }
+        // Under its SHA-256, a patched file that was only read again would count as an edit.
+        if let ContentEvent::Held { ticket, content, .. } = &mut event
+            && let Some(reader) = self.lists.readers.get(&self.source_of(*ticket))
+        {
+            *content = reader.chunker.equal_tree().unwrap_or(*content);
         }
         self.notify(event);
     }
@@ -132,6 +138,11 @@ impl ContentWorker {
     /// Begins to hash the file of an offer, and lets peers read it.
     pub(super) fn serve_offer(&mut self, ticket: Ticket, live: LiveFile) -> Done {
         self.begin_list(self.source_of(ticket), ContentFile::Live(live.clone()));
+        if let Some(tree) = self.machine.former_tree(ticket)
+            && let Some(reader) = self.lists.readers.get_mut(&self.source_of(ticket))
+        {
+            reader.chunker.compare_with(tree);
+        }
         let size = live.size();
         self.offers.insert(ticket, live);
         Done::Opened { ticket, size }

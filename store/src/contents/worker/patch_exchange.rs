@@ -491,7 +491,14 @@ impl PatchExchange {
             JobDone::CaughtUp(version, Err(PatchError::Damaged)) => {
                 self.catch_ups.entry(version).and_modify(|it| it.stage = Stage::Open);
             }
-            JobDone::CaughtUp(version, result) => self.end_catch_up(version, result.map(drop)),
+            JobDone::CaughtUp(version, result) => {
+                let is_sound = result.is_ok();
+                self.end_catch_up(version, result.map(drop));
+                // The next patch of its chain may be damaged too.
+                if is_sound && self.catch_ups.is_empty() {
+                    self.repair();
+                }
+            }
             JobDone::Made(peer, version, result) => {
                 let patch = result.ok().map(|(file, content, size)| {
                     self.made.insert(content, (file, now));

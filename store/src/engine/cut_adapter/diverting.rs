@@ -6,13 +6,14 @@
 
 use crate::agreed::Touched;
 use crate::cuts::CutMode;
+use crate::cuts::doubts::QUEUE_MS;
 use crate::cuts::marks::{CutMark, CutMarks, Suspicion};
 use crate::engine::cuts::{CutEvent, known_names_in};
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::WaitReason;
 use crate::engine::row_view::{Actual, is_unchanged};
 use crate::engine::state::Engine;
-use crate::folder::Stat;
+use crate::folder::{Kind, Stat};
 use crate::ignored::is_ignore_file;
 use crate::name::Name;
 use crate::name::RelPath;
@@ -126,11 +127,21 @@ impl Engine {
         let was_busy = |seen: &Seen| {
             outage.is_some_and(|it| it.secs.saturating_sub(seen.stat.mtime.secs) < BUSY_SECS)
         };
+        // The former run knew which files had queued writes. Those land under unchanged times.
+        let last_cut_ms =
+            self.index.services().last_cut_ms_above(directory).filter(|_| !self.has_scanned());
+        let may_have_been_queued = |stat: &Stat| {
+            let written_ms =
+                u64::try_from(stat.mtime.secs).unwrap_or(0).saturating_add(1).saturating_mul(1_000);
+            stat.kind == Kind::File
+                && last_cut_ms.is_some_and(|it| it.saturating_sub(written_ms) < QUEUE_MS)
+        };
         for (name, stat) in looks {
             let row = parent.map_or(Ok(None), |parent| self.row_at(parent, &name))?;
             // After a restart, only the walk finds a new file that was still unsent when cuts began.
             let was_sent = row.as_ref().is_some_and(|(_, row)| row.base.is_some());
             let suspicion = match row.and_then(|(id, row)| Some((id, row.seen?))) {
+                _ if may_have_been_queued(&stat) => Suspicion::Written,
                 Some((id, seen)) if self.lifecycle.racy.has(id, &seen) || was_busy(&seen) => {
                     Suspicion::Written
                 }

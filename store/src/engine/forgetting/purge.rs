@@ -143,7 +143,11 @@ impl Engine {
                         work += REMOVAL_WORK;
                         PurgeStep::Discarded(directories)
                     }
-                    None => PurgeStep::End,
+                    None => {
+                        // Patches were only marked, and go with the next merge.
+                        purge.is_final &= !self.disk.history.patches().has_forgotten();
+                        PurgeStep::End
+                    }
                 },
             };
         }

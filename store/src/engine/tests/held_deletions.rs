@@ -594,7 +594,7 @@ fn approve_over_a_bad_link(alter: fn(&mut Vec<u8>)) -> Answer {
 #[test]
 fn a_decision_is_not_sent_to_an_older_node() {
     let answer = approve_over_a_bad_link(|bytes| {
-        let Ok(PeerMessage::Tell { told: PeerResponse::NodeStatus(status, _), .. }) =
+        let Ok(PeerMessage::Tell { told: PeerResponse::NodeStatus(status, path_hash), .. }) =
             PeerMessage::read(bytes)
         else {
             panic!("no status")
@@ -613,6 +613,7 @@ fn a_decision_is_not_sent_to_an_older_node() {
             status.unreleased,
             status.services,
             status.missing_hooks,
+            path_hash,
         );
         bytes.truncate(bytes.len() - postcard::to_allocvec(&later).unwrap().len());
     });

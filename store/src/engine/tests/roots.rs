@@ -122,7 +122,7 @@ fn a_mark_that_a_tool_replaced_during_a_run_is_set_again() {
         .unwrap()
         .expect("the test needs a file system with extended attributes");
     for (way, stops) in [("a checkpoint", false), ("a stop", true)] {
-        folder.root().set_mark("pickbox 1 of another host").unwrap();
+        folder.root().set_mark("pickbox 1 of another node").unwrap();
         fleet.hosts[1].write("edited", way);
         fleet.look(1);
         fleet.settle();

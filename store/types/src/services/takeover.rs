@@ -24,7 +24,10 @@ impl ListedService {
         let is_silent = !self.record.has_reports();
         let (mut all, mut former, mut has_failed_between) = (Vec::new(), None::<&Turn>, false);
         for turn in &self.record.turns {
-            if turn.phase != TurnPhase::Started && !is_silent {
+            // A service may have written before it counted as started.
+            let may_have_run =
+                turn.phase == TurnPhase::Started || turn.end == Some(TurnEnd::Lost) || is_silent;
+            if !may_have_run {
                 has_failed_between = true;
                 continue;
             }
@@ -69,7 +72,7 @@ mod tests {
             node: node.to_owned(),
             token: Index::new(token),
             phase: match end {
-                TurnEnd::FailedToStart(_) => TurnPhase::Starting,
+                TurnEnd::FailedToStart(_) | TurnEnd::Lost => TurnPhase::Starting,
                 _ => TurnPhase::Started,
             },
             end: Some(end),

@@ -18,6 +18,7 @@ use pickbox_store::xattr::Xattrs;
 
 use super::Host;
 use crate::folder_sim::people::lock;
+use crate::folder_sim::services::recovered;
 
 /// What the engine has asked of the worker.
 #[derive(Debug, Default)]
@@ -76,7 +77,8 @@ impl Host {
             return Ok(None);
         };
         let like = if let Reading::Like(id) = offer.reading { id } else { ContentId::of(b"") };
-        let (content, size) = (like.alike(&bytes), stat.size);
+        let unchanged = offer.former_tree().filter(|it| it.alike(&bytes) == *it);
+        let (content, size) = (unchanged.unwrap_or_else(|| like.alike(&bytes)), stat.size);
         if let (OfferedFile::Draft(name), Some(own)) = (&offer.file, staged_name(content)) {
             let (from, to) = (format!("state/staging/{name}"), format!("state/staging/{own}"));
             self.fs.rename(&from, &to).map_err(|errno| format!("{from}: {errno}"))?;
@@ -98,7 +100,9 @@ impl Host {
                 let dir = self.open_folder()?.dir(&parent)?;
                 // This node counts as a holder. The sync fails only if the daemon has died.
                 let _ = dir.open_read(&name)?.sync_data();
-                dir.read_small(&name, offer.expect.size)
+                let (stat, bytes) = dir.read_small(&name, offer.expect.size)?;
+                let has_log = matches!(offer.reading, Reading::Database { .. });
+                Ok((stat, bytes.map(|it| if has_log { recovered(&self.fs) } else { it })))
             }
             OfferedFile::Cut { copy: Some(CutCopy::Memory(file)), .. } => {
                 Ok((offer.expect, file.read_up_to(1 << 24).ok()))

@@ -38,7 +38,7 @@ fn sync_vouches_for_all_folders_and_prints_the_index_of_the_default_one() {
         1,
         "/srv/shared: The hooks",
     );
-    host.says("chown 0 /srv/html/blog; as_user pickbox sync --json", 0, "that of /srv/shared");
+    host.says("chown 0 /srv/html/blog; as_user pickbox sync --json", 0, "is about /srv/shared");
     assert!(!host.says("as_user pickbox flush", 0, "using /srv/shared").contains("html"));
 }
 

@@ -7,7 +7,7 @@ use pickbox_tests::cluster::{Browser, Cluster, HookRunner, free_pair};
 use pickbox_tests::needs::lacks;
 
 use super::services::{await_service, own, stop};
-use crate::locks::await_file;
+use crate::locks::{await_file, finish, start};
 
 const ONCE: [&str; 3] = ["--once-per-cluster", "--quiet-time", "5s"];
 
@@ -23,8 +23,9 @@ fn alert(cluster: &Cluster, node: usize, name: &str, flags: &[&str]) -> HookRunn
 
 fn alerts_everywhere(cluster: &Cluster) -> [HookRunner; 3] {
     let runners = [0, 1, 2].map(|node| alert(cluster, node, "once", &ONCE));
-    cluster.await_that("the hooks are idle", |it| {
-        it.pickbox(0, &["status"]).0.matches(" idle ").count() == 3
+    cluster.await_that("each hook knows the others", |it| {
+        let search = r#"grep -rl '"has_other_hosts":true' hooks-* | wc -l"#;
+        finish(start(it, 0, search), 0, "").trim() == "3"
     });
     runners
 }
@@ -73,6 +74,7 @@ fn a_crash_is_one_alert_that_names_the_takeover_and_one_all_clear() {
         assert!(first.contains(words), "{first}");
     }
     cluster.restart(2);
+    cluster.await_members();
     runners[2].start();
     owners[2] = own(&cluster, 2, "", "exec sleep 600");
     let all = await_mail(&cluster, "once", ": OK (was DEGRADED)");

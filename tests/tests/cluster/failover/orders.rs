@@ -36,7 +36,7 @@ fn a_service_is_moved_stopped_and_started_from_any_host() {
     let cluster = Cluster::start(3);
     let [first, second] = pair(&cluster, "", r#"echo last >>"$F/app/turns""#);
     cluster.assert_prints(2, &["service", "move", "wiki", "node2"], 1, &["no service wiki"]);
-    cluster.assert_prints(2, &["service", "move", "app", "node9"], 1, &["no member"]);
+    cluster.assert_prints(2, &["service", "move", "app", "node9"], 1, &["no host"]);
     cluster.assert_prints(2, &["service", "move", "app", "node2"], 0, &["runs on node2"]);
     cluster.assert_prints(0, &["service", "stop", "app"], 0, &["is stopped"]);
     cluster.await_content("app/turns", "0\nlast\n1\nlast\n");

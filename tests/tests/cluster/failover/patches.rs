@@ -93,9 +93,16 @@ impl Site {
 fn a_standby_writes_in_place_and_every_recent_cut_can_be_read() {
     let mut site = Site::start(&[]);
     site.change();
+    site.cluster.assert_prints(0, &["sync"], 0, &[]);
     let inode = |site: &Site| fs::metadata(site.cluster.path(1, TABLE)).unwrap().ino();
     let (before, read) = (inode(&site), site.cluster.daemon(1).bytes_read());
-    let cuts: Vec<_> = (0..8).map(|_| (site.change(), site.moment())).collect();
+    // A reader of the standby's file would make it patch a copy, so the test waits without looking.
+    let mut cut = |_| {
+        let table = site.write("changed");
+        site.cluster.assert_prints(0, &["sync"], 0, &[]);
+        (table, site.moment())
+    };
+    let cuts: Vec<_> = (0..8).map(&mut cut).collect();
     assert!(site.cluster.daemon(1).bytes_read() - read < SIZE, "the standby has read the file");
     assert_eq!(inode(&site), before);
     for (node, (table, moment)) in (0..3).cycle().zip(&cuts) {
@@ -144,7 +151,9 @@ fn a_scrub_repairs_a_patch_and_a_patched_file_from_another_host() {
     }
     let (report, _) = site.cluster.pickbox(1, &["scrub"]);
     assert!(report.contains("corrupt") && !report.contains(" 0 corrupt"), "{report}");
-    site.cluster.await_that("the repair", |it| it.pickbox(1, &["scrub"]).1 == Some(0));
+    site.cluster.await_that("the repair", |it| {
+        it.pickbox(1, &["scrub"]).0.contains(" 0 repaired, 0 problems")
+    });
     site.change();
     assert!(site.exported(1, &moment) == table);
     site.end();

@@ -237,7 +237,7 @@ fn a_stop_reaches_a_command_that_has_a_process_group_of_its_own() {
 #[ignore = "needs built daemons: make test-cluster"]
 fn two_voters_are_refused() {
     let cluster = Cluster::start(2);
-    finish(own(&cluster, 0, "", "true"), 1, "two voters");
+    finish(own(&cluster, 0, "", "true"), 1, "two voting hosts");
     assert_eq!(cluster.read(0, "app/turns"), None);
 }
 

@@ -147,7 +147,7 @@ fn an_overwrite_on_all_nodes_is_reported_unless_the_snapshot_was_copied() {
     };
     cluster.write(0, "f", noise(1, MIB));
     cluster.await_converged();
-    cluster.assert_prints(0, &["snapshot", "create", "--copy", "copied"], 0, &["3 nodes"]);
+    cluster.assert_prints(0, &["snapshot", "create", "--copy", "copied"], 0, &["3 hosts"]);
     overwrite_everywhere(2);
     assert!((0..3).all(|node| has_object(&cluster, node, &noise(1, MIB))));
     cluster.assert_prints(0, &["snapshot", "create", "plain"], 0, &[]);

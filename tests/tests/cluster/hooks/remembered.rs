@@ -123,7 +123,7 @@ fn one_standby_of_several_is_missed_although_its_lock_is_still_held() {
     await_service(&cluster, "node1", &["node2", "node3"]);
     let give_up = |node| ["service", "remove", "app", "--node", node];
     cluster.assert_prints(1, &give_up("node1"), 1, &["runs app"]);
-    cluster.assert_prints(1, &give_up("node9"), 1, &["no member"]);
+    cluster.assert_prints(1, &give_up("node9"), 1, &["no host"]);
     third.kill().unwrap();
     third.wait().unwrap();
 

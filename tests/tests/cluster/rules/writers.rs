@@ -121,7 +121,7 @@ fn a_link_gets_a_writer_only_if_its_target_has_the_same_one() {
 #[ignore = "needs built daemons: make test-cluster"]
 fn two_servers_change_the_writer_by_hand() {
     let mut cluster = site(2);
-    cluster.assert_prints(0, &["rule", "set", "/apps/site", "writer=nobody"], 1, &["no member"]);
+    cluster.assert_prints(0, &["rule", "set", "/apps/site", "writer=nobody"], 1, &["no host"]);
     cluster.assert_prints(0, &["pause", "to keep a change unsent"], 0, &[]);
     cluster.write(0, "apps/site/edited", "unsent");
     cluster.assert_prints(1, &["rule", "set", "/apps/site", "writer=node2"], 0, &[]);

@@ -146,3 +146,19 @@ fn a_patch_that_is_changed_on_its_way_is_not_stored() {
     table.fetch(2, FetchForm::Staged);
     assert!(table.cluster.staged(2, tree_id(&table.bytes)) == Some(table.bytes));
 }
+
+#[test]
+fn a_file_that_is_only_read_again_keeps_the_name_of_its_tree() {
+    let Table { mut cluster, mut bytes, .. } = Table::new();
+    cluster.basis = Some(tree_id(&bytes));
+    for (ticket, is_edited) in [(1, false), (2, true)] {
+        bytes[7] ^= u8::from(is_edited);
+        let expect = cluster.write(1, "table", &bytes);
+        cluster.offer(1, ticket, "table", expect, 3);
+        let wanted = if is_edited { ContentId::of(&bytes) } else { tree_id(&bytes) };
+        let is_held = |it: &ContentEvent| matches!(it, ContentEvent::Held { content, .. } if *content == wanted);
+        cluster.run_until(|it| it.nodes[&1].seen.iter().any(is_held));
+        cluster
+            .command(1, ContentCommand::End { ticket: Ticket(ticket), after: Index::new(ticket) });
+    }
+}

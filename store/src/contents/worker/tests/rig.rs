@@ -163,6 +163,8 @@ pub(super) struct Cluster {
     known: Arc<Mutex<Known>>,
     /// How offered files are read.
     pub(super) reading: Reading,
+    /// The basis of offers, in place of the file that another node has.
+    pub(super) basis: Option<ContentId>,
     tickets: u64,
     runs: u64,
 }
@@ -196,6 +198,7 @@ impl Cluster {
             nodes: BTreeMap::new(),
             net: Arc::default(),
             known: Arc::default(),
+            basis: None,
             reading: Reading::InPlace,
             tickets: 100,
             runs: 0,
@@ -412,7 +415,7 @@ impl Cluster {
                 file,
                 expect,
                 reading: self.reading,
-                basis: former.map(|bytes| ContentId::of(&bytes)),
+                basis: self.basis.or_else(|| former.map(|bytes| ContentId::of(&bytes))),
                 peers,
                 quorum: Quorum { sets: vec![(1..=nodes).map(node).collect()] },
             }),

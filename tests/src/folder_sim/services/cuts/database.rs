@@ -2,6 +2,7 @@
 //!
 //! A cut has neither the log nor the ignored file, and has the database as its next connection would find it.
 
+use pickbox_store::content_id::ContentId;
 use pickbox_store::folder::simulated::FileSystem;
 use pickbox_store::folder::simulated::user::Open;
 use pickbox_types::sqlite::example_database;
@@ -33,21 +34,29 @@ fn whole(path: &str) -> String {
     format!("{TOP}/{path}")
 }
 
-/// Whether a path from the directory of the service is never replicated.
-pub(super) fn stays_on_its_host(path: &str) -> bool {
-    [WAL, CACHE].contains(&path)
+/// The bytes that the other hosts must have for a file of the disk; `None` if it stays on its host.
+pub(in crate::folder_sim) fn replicated_bytes(fs: &FileSystem, path: &str) -> Option<Vec<u8>> {
+    match path.strip_prefix(TOP).and_then(|it| it.strip_prefix('/')) {
+        Some(WAL | CACHE) => None,
+        Some(DATABASE) => Some(recovered(fs)),
+        _ => Some(fs.read(path).unwrap_or_default()),
+    }
 }
 
-/// Makes the files, before the first start of the service.
-pub(in crate::folder_sim::services) fn install(fs: &FileSystem) -> Result<()> {
+/// Makes the files, before the first start of the service. Returns their contents.
+pub(in crate::folder_sim::services) fn install(fs: &FileSystem) -> Result<[ContentId; 3]> {
     [TOP.to_owned(), whole("store"), whole("store/data")]
         .iter()
         .try_for_each(|it| fs.make_dir(it))?;
-    fs.write(&whole("store/data/.pickboxignore"), b"cache\n")?;
-    fs.write(&whole(LOCK), b"in use")?;
-    fs.write(&whole(DATABASE), &example_database(&vec![1; PAGES.into()]))?;
+    let database = example_database(&vec![1; PAGES.into()]);
+    let files = [
+        ("store/data/.pickboxignore", b"cache\n".as_slice()),
+        (LOCK, b"in use"),
+        (DATABASE, &database),
+    ];
+    files.iter().try_for_each(|(path, bytes)| fs.write(&whole(path), bytes))?;
     fs.write_back();
-    Ok(())
+    Ok(files.map(|(_, bytes)| ContentId::of(bytes)))
 }
 
 /// Leaves only the files that all hosts have.
@@ -72,7 +81,7 @@ fn logged_pages(fs: &FileSystem) -> Vec<(usize, Vec<u8>)> {
 }
 
 /// The database with its commits.
-pub(super) fn recovered(fs: &FileSystem) -> Vec<u8> {
+pub(in crate::folder_sim) fn recovered(fs: &FileSystem) -> Vec<u8> {
     let mut bytes = fs.read(&whole(DATABASE)).unwrap_or_default();
     for (offset, page) in logged_pages(fs) {
         bytes.iter_mut().skip(offset).zip(page).for_each(|(old, new)| *old = new);
@@ -81,6 +90,8 @@ pub(super) fn recovered(fs: &FileSystem) -> Vec<u8> {
 }
 
 fn copy_pages(fs: &FileSystem, most: usize) -> Result<()> {
+    // SQLite syncs its log before a checkpoint.
+    fs.write_back();
     let file = fs.open(&whole(DATABASE))?;
     let mut pages = logged_pages(fs).into_iter().take(most);
     pages.try_for_each(|(offset, page)| file.write_at(&page, offset.try_into().unwrap_or(u64::MAX)))
@@ -140,6 +151,7 @@ impl Database {
     /// Copies all commits into the database, and begins a new log.
     fn checkpoint(&mut self) -> Result<()> {
         copy_pages(&self.fs, usize::MAX)?;
+        self.fs.write_back();
         let [database, wal, lock] = [DATABASE, WAL, LOCK].map(|it| self.fs.open(&whole(it)));
         let salt = [(); 2].map(|()| u32::try_from(self.random.next() >> 32).unwrap_or_default());
         let (frames, header) = WalWriter::new(PAGE_BYTES.into(), salt);

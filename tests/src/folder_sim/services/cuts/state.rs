@@ -7,8 +7,8 @@ use pickbox_store::folder::simulated::FileSystem;
 use pickbox_store::record::Body;
 use pickbox_store::time::Time;
 
-use super::database::{DATABASE, recovered, stays_on_its_host};
-use crate::folder_sim::disk::{bodies, hash};
+use super::database::DATABASE;
+use crate::folder_sim::disk::bodies;
 use crate::folder_sim::replicated_log::{ReplicatedLog, content_of};
 use crate::folder_sim::services::{TOP, directory};
 
@@ -37,13 +37,10 @@ pub(super) struct DirectoryState(BTreeMap<String, Item>);
 
 impl DirectoryState {
     pub(super) fn on_disk(fs: &FileSystem) -> Self {
-        let items = bodies(fs, TOP).into_iter().filter_map(|(path, mut body)| {
+        let items = bodies(fs, TOP).into_iter().filter_map(|(path, body)| {
             let stat = fs.stat(&format!("{TOP}/{path}")).ok()?;
-            if path == DATABASE {
-                body = Body::File { size: stat.size, content: hash(&recovered(fs)) };
-            }
             let item = Item::new(&path, body, stat.mode, stat.mtime);
-            (!stays_on_its_host(&path)).then_some((path, item))
+            Some((path, item))
         });
         Self(items.collect())
     }
