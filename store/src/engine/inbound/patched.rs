@@ -58,8 +58,21 @@ impl Engine {
         dir: &Dir,
     ) -> Placing<()> {
         let store = self.disk.history.patches().clone();
-        let holds = [row.content(), large_content(&record.body)].map(|it| store.hold(it?));
-        let ([Some(from), Some(to)], Some(seen)) = (holds, &row.seen) else { return Ok(()) };
+        let from = large_content(&record.body).and(row.content()).and_then(|it| store.hold(it));
+        let (Some(from), Some(seen), &Body::File { content, size }) =
+            (from, &row.seen, &record.body)
+        else {
+            return Ok(());
+        };
+        let Some(to) = store.hold(content) else {
+            // RACE: the patch may arrive at any moment. A second look, for staging, would then copy the whole file.
+            let is_missing = content.is_tree() && !self.look_in_staging(content).surely_exists();
+            return if is_missing {
+                Err(self.fetch_patch((id, record), Some(row), (content, size)).into())
+            } else {
+                Ok(())
+            };
+        };
         let has_same_rights = row.base.as_ref().is_some_and(|base| {
             let wanted = self.agreed_of(record).view.attributes;
             Attributes { mtime: wanted.mtime, ..base.view.attributes.clone() } == wanted
@@ -109,15 +122,8 @@ impl Engine {
         let row =
             self.row_of(id).ok().flatten().and_then(|local| Some((local, self.row(local).ok()??)));
         let Some(hold) = store.hold(version) else {
-            if !self.contents.transfers.fetching.contains(&version)
-                && let Ok(Some(path)) = self.index.path_of(id)
-            {
-                let basis = row.and_then(|(_, row)| large_content(&row.base?.view.body));
-                self.out
-                    .push_back(Outgoing::Content(ContentCommand::PatchHint(version, path, basis)));
-            }
-            self.fetch_as(version, size, vec![record.author], FetchForm::StagedOrPatches);
-            return Err(WaitReason::Content(version));
+            let row = row.as_ref().map(|(_, row)| row);
+            return Err(self.fetch_patch((id, record), row, (version, size)));
         };
         if self.inbound.patch_writes.builds(id) {
             return Err(WaitReason::Patching);
@@ -142,6 +148,23 @@ impl Engine {
         let job = self.start_patch_job(move || build(&store, &staging, start, hold));
         self.inbound.patch_writes.add_building(id, job);
         Err(WaitReason::Patching)
+    }
+
+    /// Asks for a version that the store lacks, as a patch for the version in the row.
+    fn fetch_patch(
+        &mut self,
+        (id, record): (FileId, &Record),
+        row: Option<&Placed>,
+        (version, size): (ContentId, u64),
+    ) -> WaitReason {
+        if !self.contents.transfers.fetching.contains(&version)
+            && let Ok(Some(path)) = self.index.path_of(id)
+        {
+            let basis = row.and_then(|it| large_content(&it.base.as_ref()?.view.body));
+            self.out.push_back(Outgoing::Content(ContentCommand::PatchHint(version, path, basis)));
+        }
+        self.fetch_as(version, size, vec![record.author], FetchForm::StagedOrPatches);
+        WaitReason::Content(version)
     }
 
     fn patch_refused(&self, error: PatchError, errno: Errno, size: u64) -> WaitReason {
