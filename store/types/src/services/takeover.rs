@@ -16,6 +16,16 @@ pub struct Takeover {
     pub cut_ms: Option<u64>,
 }
 
+/// The phase alone cannot tell: it returns to `Starting` whenever the service is down, as after a crash or at a shutdown.
+fn may_have_run(turn: &Turn) -> bool {
+    match (turn.phase, turn.end) {
+        (TurnPhase::Started, _) | (_, Some(TurnEnd::Lost)) => true,
+        (TurnPhase::Claimed, _) | (_, Some(TurnEnd::FailedToStart(_))) => false,
+        (TurnPhase::Starting, Some(_)) => true,
+        (TurnPhase::Starting, None) => turn.crashes > 0,
+    }
+}
+
 impl ListedService {
     /// The takeovers among its recorded turns, the oldest first.
     #[must_use]
@@ -24,10 +34,7 @@ impl ListedService {
         let is_silent = !self.record.has_reports();
         let (mut all, mut former, mut has_failed_between) = (Vec::new(), None::<&Turn>, false);
         for turn in &self.record.turns {
-            // A service may have written before it counted as started.
-            let may_have_run =
-                turn.phase == TurnPhase::Started || turn.end == Some(TurnEnd::Lost) || is_silent;
-            if !may_have_run {
+            if !is_silent && !may_have_run(turn) {
                 has_failed_between = true;
                 continue;
             }
@@ -72,8 +79,8 @@ mod tests {
             node: node.to_owned(),
             token: Index::new(token),
             phase: match end {
-                TurnEnd::FailedToStart(_) | TurnEnd::Lost => TurnPhase::Starting,
-                _ => TurnPhase::Started,
+                TurnEnd::Moved => TurnPhase::Started,
+                _ => TurnPhase::Starting,
             },
             end: Some(end),
             is_sent,
@@ -94,6 +101,8 @@ mod tests {
             (&[("z", Lost, false)], ""),
             (&[("a", Lost, true), ("b", Failed(1), true)], "abbz"),
             (&[("a", Terminated, false)], "az"),
+            (&[("a", Lost, false), ("a", Terminated, true)], ""),
+            (&[("a", Failed(1), true)], "az"),
             (&[("a", Moved, true), ("b", FailedToStart(1), true)], "az"),
         ] {
             let hosts =
