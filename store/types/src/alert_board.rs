@@ -127,7 +127,7 @@ mod tests {
     proptest! {
         #[test]
         fn the_board_stays_within_its_limit_and_has_the_newest_alert(
-            sent in prop::collection::vec(("[a-z]", 0..=FACTS_MAX as u64), 1..40),
+            sent in prop::collection::vec(("[a-z]", 0..=u64::try_from(FACTS_MAX).unwrap()), 1..40),
         ) {
             let mut board = AlertBoard::default();
             board.apply(&BoardChange::Stopping, "web2", Index::ZERO);

@@ -201,7 +201,7 @@ mod tests {
             for (me, voice, reported) in &mut hosts {
                 let Some((facts, is_complete)) = sees(me, second) else { continue };
                 let is_well = facts.iter().all(|it| it.1 == Event);
-                let seen = Sighting {
+                let sighting = Sighting {
                     verdict: if is_well { NoticedVerdict::Ok } else { NoticedVerdict::Degraded },
                     facts: facts.into_iter().collect(),
                     is_complete,
@@ -213,15 +213,15 @@ mod tests {
                     .filter(|_| is_complete)
                     .into_iter()
                     .for_each(|it| reported.hear(it));
-                voice.observe(&seen, Duration::from_secs(1), reported);
-                if voice.is_due(&seen, reported, me) {
-                    sent.push((second, *me, seen.facts.keys().copied().collect()));
-                    reported.note_own(&seen, me);
+                voice.observe(&sighting, Duration::from_secs(1), reported);
+                if voice.is_due(&sighting, reported, me) {
+                    sent.push((second, *me, sighting.facts.keys().copied().collect()));
+                    reported.note_own(&sighting, me);
                     if is_complete {
                         board.apply(
-                            &BoardChange::Sent(seen.alert("mail")),
+                            &BoardChange::Sent(sighting.alert("mail")),
                             me,
-                            Index::new(sent.len() as u64),
+                            Index::new(sent.len().try_into().unwrap()),
                         );
                     }
                 }
@@ -276,7 +276,7 @@ mod tests {
     fn hosts_that_see_different_things_do_not_contradict_each_other() {
         let sent = alerts(|host, at| {
             let fact = HOSTS[..2].iter().position(|it| *it == host).filter(|_| at < 900);
-            Some((Vec::from_iter(fact.map(|it| (it as u64, Trouble))), true))
+            Some((Vec::from_iter(fact.map(|it| (u64::try_from(it).unwrap(), Trouble))), true))
         });
         assert_eq!(sent, [(61, "a", vec![0]), (61, "b", vec![1]), (905, "b", vec![])]);
     }

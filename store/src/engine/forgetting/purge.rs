@@ -137,18 +137,17 @@ impl Engine {
                         None => self.clear_packs_and_former_log()?,
                     }
                 }
-                PurgeStep::Discarded(mut directories) => match directories.pop() {
-                    Some(directory) => {
+                PurgeStep::Discarded(mut directories) => {
+                    if let Some(directory) = directories.pop() {
                         directories.extend(self.clear_discarded(&directory, &purge.sizes)?);
                         work += REMOVAL_WORK;
                         PurgeStep::Discarded(directories)
-                    }
-                    None => {
+                    } else {
                         // Patches were only marked, and go with the next merge.
                         purge.is_final &= !self.disk.history.patches().has_forgotten();
                         PurgeStep::End
                     }
-                },
+                }
             };
         }
         Ok(())
