@@ -20,6 +20,8 @@ answers() { postgres_answers "$1"; }
 
 start_load() { launch "$1" load "${pgbench[@]}" --no-vacuum --client 2 --time 86400 ${RATE:+--rate "$RATE"}; }
 
+write_files() { sql "$1" CHECKPOINT >/dev/null; }
+
 # A checkpoint, a quiet minute and a kept cut.
 interlude() {
   sql "$1" CHECKPOINT >/dev/null
