@@ -33,6 +33,11 @@ impl Site {
         await_service(&cluster, "node1", &[]);
         let second = own(&cluster, 1, FLAGS, service);
         await_service(&cluster, "node1", &["node2"]);
+        // A supervisor declares this only after it stands by. Until then, its host patches copies.
+        cluster.await_that("a standby without readers", |cluster| {
+            let writers = cluster.status(1).map(|it| it.writers).unwrap_or_default();
+            writers.iter().flat_map(|it| &it.service).any(|it| it.without_readers.contains("node2"))
+        });
         work(&cluster, 0, &format!("seq 9999999 | head -c {SIZE} >>table"));
         let mut site = Self { cluster, owners: vec![second, first], changes: 0 };
         site.change();
