@@ -73,9 +73,9 @@ pub(crate) fn examine_entry(
             look(dir, name, stat, hint, patience)
         });
         match seen {
-            Ok(seen) => return seen,
-            // Replaced by an entry of another kind meanwhile: examine it again.
-            Err(FolderError::WrongKind(_)) => {}
+            Ok(Some(seen)) => return seen,
+            // Its metadata changed meanwhile, or an entry of another kind replaced it: examine it again.
+            Ok(None) | Err(FolderError::WrongKind(_)) => {}
             Err(FolderError::Unstable(_)) => break,
             Err(error) => return absent_or(&error),
         }
@@ -90,35 +90,38 @@ fn absent_or(error: &FolderError) -> Seen {
     }
 }
 
+/// Examines an entry once. `None` if only its metadata changed meanwhile, so that it can be examined again at once.
 fn look(
     dir: &Dir,
     name: &Name,
     stat: Stat,
     hint: Hint,
     patience: (Patience, Evidence),
-) -> Result<Seen, FolderError> {
-    match stat.kind {
-        Kind::Directory => Ok(Seen::Directory(stat)),
-        Kind::Special => Ok(Seen::Special(stat)),
+) -> Result<Option<Seen>, FolderError> {
+    Ok(Some(match stat.kind {
+        Kind::Directory => Seen::Directory(stat),
+        Kind::Special => Seen::Special(stat),
         Kind::Symlink => {
             let (stat, target) = dir.read_link(name)?;
-            Ok(Seen::Symlink { stat, target })
+            Seen::Symlink { stat, target }
         }
-        Kind::File if !hint.wants_content() && !hint.has(Hint::CREATED) => Ok(Seen::StatOnly(stat)),
+        Kind::File if !hint.wants_content() && !hint.has(Hint::CREATED) => Seen::StatOnly(stat),
         Kind::File => {
             let file = dir.open_read(name)?;
             if is_busy(dir, &file, patience) {
-                return Ok(Seen::Busy(stat));
+                return Ok(Some(Seen::Busy(stat)));
             }
             if !hint.wants_content() {
-                return Ok(Seen::StatOnly(stat));
+                return Ok(Some(Seen::StatOnly(stat)));
             }
             let seen = read(dir, name, &file, patience.0)?;
-            // A program that opened it after the first check may have truncated it and not written
-            // yet.
-            Ok(if was_opened(dir, &file, &seen, patience) { Seen::Busy(stat) } else { seen })
+            match meanwhile(dir, &file, &seen, patience) {
+                Meanwhile::Nothing => seen,
+                Meanwhile::Metadata => return Ok(None),
+                Meanwhile::Writer => Seen::Busy(stat),
+            }
         }
-    }
+    }))
 }
 
 fn is_busy(dir: &Dir, file: &File, (patience, evidence): (Patience, Evidence)) -> bool {
@@ -143,14 +146,30 @@ fn is_busy(dir: &Dir, file: &File, (patience, evidence): (Patience, Evidence)) -
     }
 }
 
-/// Whether a program opened the file for writing while it was read: it is still open, or has
-/// changed. Its close will bring another event.
-fn was_opened(dir: &Dir, file: &File, seen: &Seen, patience: (Patience, Evidence)) -> bool {
+/// What happened to a file while it was read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Meanwhile {
+    Nothing,
+    /// Only its change time moved, as when git deletes the other name of an object that it has just linked. If the file
+    /// counted as busy, later changes would overtake it (P10).
+    Metadata,
+    /// A program has it open, or has written to it. It may have truncated the file and not written yet. Its close will
+    /// bring another event.
+    Writer,
+}
+
+fn meanwhile(dir: &Dir, file: &File, seen: &Seen, patience: (Patience, Evidence)) -> Meanwhile {
     if patience.0 == Patience::None {
-        return false;
+        return Meanwhile::Nothing;
     }
-    let is_as_read = |now: Stat| seen.stat().is_some_and(|read| read.same_to_ctime(&now));
-    is_busy(dir, file, patience) || !file.stat().is_ok_and(is_as_read)
+    if is_busy(dir, file, patience) {
+        return Meanwhile::Writer;
+    }
+    match (seen.stat(), file.stat()) {
+        (Some(read), Ok(now)) if read.same_to_ctime(&now) => Meanwhile::Nothing,
+        (Some(read), Ok(now)) if read.same_content_hint(&now) => Meanwhile::Metadata,
+        _ => Meanwhile::Writer,
+    }
 }
 
 fn read(dir: &Dir, name: &Name, file: &File, patience: Patience) -> Result<Seen, FolderError> {
@@ -158,7 +177,7 @@ fn read(dir: &Dir, name: &Name, file: &File, patience: Patience) -> Result<Seen,
     Ok(match bytes {
         Some(data) => {
             // The open file tells this in one call, where the store would need five. It belongs to `stat` only if
-            // `was_opened` finds no change afterwards.
+            // `meanwhile` finds no change afterwards.
             let is_bare = patience != Patience::None && file.is_bare();
             Seen::Small { stat, content: ContentId::of(&data), data, is_bare }
         }
@@ -231,6 +250,28 @@ mod tests {
         drop(writer);
         assert!(matches!(look_at(&dir, "f", Hint::WROTE), Seen::Small { .. }));
         assert!(matches!(look_at(&dir, "f", Hint::CREATED), Seen::StatOnly(_)));
+    }
+
+    /// The deletion races with the looks, so it meets each of their steps in some round.
+    #[test]
+    fn a_file_that_loses_another_name_during_a_look_is_not_busy() {
+        let _no_forks = crate::forks::NoForks::hold();
+        let dir = tempfile::tempdir().unwrap();
+        let (path, other) = (dir.path().join("object"), dir.path().join("other"));
+        std::fs::write(&path, b"whole").unwrap();
+        pickbox_fs::lease::ignore_sigio().unwrap();
+        let folder = Folder::open(dir.path()).unwrap();
+        let name = RelPath::new("object").unwrap();
+        for round in 0..500 {
+            std::fs::hard_link(&path, &other).unwrap();
+            std::thread::scope(|scope| {
+                let deletion = scope.spawn(|| std::fs::remove_file(&other).unwrap());
+                while !deletion.is_finished() {
+                    let (_, seen) = examine(&folder, &name, Hint::WROTE, Patience::Wait);
+                    assert!(matches!(seen, Seen::Small { .. }), "round {round}: {seen:?}");
+                }
+            });
+        }
     }
 
     /// trap T6: a program opens the file between the check for writers and the read. A file that is
