@@ -24,8 +24,9 @@ T ?=
 MINUTES ?=
 # Changes of `make test-nginx`.
 CHANGES ?= 500
-# Sequences of `make lone`; 1: daemons are killed meanwhile.
-CASES ?= 2000
+# Sequences of `make lone` (2000), or the cases of `make test-service-parts` (all).
+CASES ?=
+# 1: `make lone` kills daemons meanwhile.
 KILLS ?= 0
 # The released commits that `make test-upgrade` starts from, oldest first, and how often it upgrades and goes back.
 FROM ?= 9fa7bc2 ab6a817 030526e 5a7a675 b27f6bd
@@ -224,7 +225,7 @@ hammer: $(BUILT) ## write on every node while daemons are killed (MINUTES=5 NODE
 	  cargo run -q -p pickbox-tests --bin no-lost-writes
 
 lone: $(BUILT) ## compare one writer's changes with the same changes in a plain directory (CASES=2000 SEED=1 KILLS=1 NODES=3); as root also under partitions
-	$(TESTED) CASES=$(CASES) KILLS=$(KILLS) \
+	$(TESTED) CASES=$(or $(CASES),2000) KILLS=$(KILLS) \
 	  HOSTS=$(or $(HOSTS),$(if $(filter 0,$(shell id -u)),netns)) \
 	  NODES=$(or $(NODES),$(N)) SEED=$(or $(SEED),1) cargo run -q $(OPTIMISED) -p pickbox-tests --bin lone-writer
 
