@@ -14,13 +14,13 @@ declare -A nspawn   # the process that runs each host
 cgroups=()
 while IFS=: read -r _ controllers path; do
   case $controllers in
-    name=systemd) top=/sys/fs/cgroup/systemd ;;
-    '') top=$(findmnt --first-only --noheadings --types cgroup2 --output TARGET) || continue ;;
+    name=systemd) hierarchy=/sys/fs/cgroup/systemd ;;
+    '') hierarchy=$(findmnt --first-only --noheadings --types cgroup2 --output TARGET) || continue ;;
     *) continue ;;
   esac
-  cgroups+=("$top${path%/}/pbx$$")
+  cgroups+=("$hierarchy${path%/}/pbx$$")
 done </proc/self/cgroup
-unset controllers path top
+unset controllers path hierarchy
 
 # The first process of a host; with it all others end.
 init() { pgrep -P "${nspawn[$1]}" -x systemd; }
