@@ -12,10 +12,10 @@ pub const READER_GRANT: &str =
     "read every file in this folder and its history, whatever its mode, but change nothing";
 /// What the members of an admin group can do.
 const ADMIN_GRANT: &str =
-    "read and change every file in this folder, whatever its mode, and remove members";
+    "read and change every file in this folder, whatever its mode, and remove hosts";
 /// The same for [`DEFAULT_ADMIN_GROUP`].
 const HOST_WIDE_GRANT: &str = "read and change every file, including root's private keys, and \
-     remove members, in every folder of this host that uses this default group";
+     remove hosts, in every folder of this host that uses this default group";
 
 /// What the members of this admin group can do: the words after "can".
 #[must_use]

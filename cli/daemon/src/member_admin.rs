@@ -228,21 +228,21 @@ fn not_changed(refusal: ChangeRefusal) -> Refusal {
         ChangeRefusal::InProgress { at } => (
             Code::InProgress,
             format!(
-                "another change of the members or the leader is in progress (entry {at}), so nothing was \
-                 changed; try again in a moment. `pickbox member list` shows the current members"
+                "another change of the hosts or the leader is in progress (entry {at}), so nothing was \
+                 changed; try again in a moment. `pickbox member list` shows the current hosts"
             ),
         ),
         ChangeRefusal::Taken(Member { name, address, .. }) => (
             Code::Taken,
             format!(
-                "{name} at {address} is already a member, and two members cannot share a name or an \
+                "{name} at {address} is already a member, and two hosts cannot share a name or an \
                  address: choose another name and address, or remove {name} first"
             ),
         ),
         ChangeRefusal::Connected(Member { name, address, .. }) => (
             Code::Connected,
             format!(
-                "a member called {name} is already connected from {address}: stop that one first, or choose \
+                "a host called {name} is already connected from {address}: stop that one first, or choose \
                  another name"
             ),
         ),
@@ -252,8 +252,8 @@ fn not_changed(refusal: ChangeRefusal) -> Refusal {
         ),
         ChangeRefusal::LastVoter => (
             Code::LastVoter,
-            "it is the only voter, and a cluster needs at least one, so nothing was changed; add another \
-             voter or promote a learner, and wait until `pickbox member list` shows it as a voter"
+            "it is the only host that votes, and a cluster needs at least one, so nothing was changed; add \
+             another host or promote a learner, and wait until `pickbox member list` shows it as `voter`"
                 .to_owned(),
         ),
         ChangeRefusal::TooFew { heard, needed, missing } => (
@@ -274,7 +274,7 @@ fn not_changed(refusal: ChangeRefusal) -> Refusal {
         ),
         ChangeRefusal::TooMany => (
             Code::TooMany,
-            format!("the cluster already has {MEMBERS_MAX} members, which is the limit; remove one first"),
+            format!("the cluster already has {MEMBERS_MAX} hosts, which is the limit; remove one first"),
         ),
         ChangeRefusal::Unknown => (
             Code::Unknown,
@@ -310,7 +310,7 @@ fn not_admitted(refusal: ChangeRefusal) -> Refusal {
             Code::Taken,
             "the key differs from the one that the cluster has for this name; `pickbox member list` shows the keys".to_owned(),
         ),
-        _ => (Code::BadRequest, "this change of the members is not possible".to_owned()),
+        _ => (Code::BadRequest, "this change of the hosts is not possible".to_owned()),
     };
     Refusal::new(code, text)
 }
@@ -324,7 +324,7 @@ fn not_transferred(failure: TransferFailure, to: Option<&str>) -> Refusal {
         ),
         (TransferFailure::NoTarget, Some(to)) => Refusal::new(
             Code::NotAVoter,
-            format!("{to} is not a voter, and only a voter can lead: promote {to} first"),
+            format!("{to} does not vote, so it cannot lead: promote {to} first"),
         ),
         (TransferFailure::NoTarget, None) => Refusal::new(
             Code::NotAVoter,

@@ -124,7 +124,7 @@ pub(super) fn choose(
         ([only], _) | (_, [only]) => Ok(only.ip),
         ([], _) => Err(CliError::Usage(
             "This host has no network address that other hosts could reach. Connect it, or pass --host \
-             ADDRESS. With --host 127.0.0.1, all nodes must run on this host."
+             ADDRESS. With --host 127.0.0.1, the whole cluster must run on this host."
                 .to_owned(),
         )),
         ([first, ..], _) => Err(CliError::Usage(format!(

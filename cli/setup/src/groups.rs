@@ -72,7 +72,7 @@ pub(super) fn add_steps(
 
 fn check(admin: &AdminOptions, kind: PlanKind) -> Result<(), CliError> {
     let text = if kind == PlanKind::Renamed {
-        "Rename the node and change its groups with two separate commands."
+        "Rename the host and change its groups with two separate commands."
     } else if admin.reader_group.as_ref() == Some(&admin.group) {
         "The reader group is also the admin group, so its members could change files. Choose another name."
     } else {

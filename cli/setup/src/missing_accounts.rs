@@ -22,7 +22,7 @@ pub(super) fn add_steps(
         }
         if plan.kind == PlanKind::Renamed {
             return Err(CliError::Usage(
-                "Rename the node first, then pass --missing-account in a second run.".to_owned(),
+                "Rename the host first, then pass --missing-account in a second run.".to_owned(),
             ));
         }
         plan.node.missing_accounts.push(account.clone());

@@ -85,7 +85,7 @@ pub(super) fn choose(
     let why = if clash == port {
         format!("it is used by {who}")
     } else {
-        format!("the node would also need port {clash}, which is used by {who}")
+        format!("the daemon would also need port {clash}, which is used by {who}")
     };
     let free = next().map_or_else(
         |_| String::new(),

@@ -49,7 +49,7 @@ pub(super) fn planned(
             "--rejoin needs --token-file FILE, with a token from `pickbox token create` on a host of the cluster."
         }
         (_, PlanKind::Renamed) if request.rejoin => {
-            "Let the node rejoin and rename it with two separate commands."
+            "Let the host rejoin and rename it with two separate commands."
         }
         _ => return Ok(Vec::new()),
     };

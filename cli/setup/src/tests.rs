@@ -298,10 +298,7 @@ fn groups_are_named_in_the_settings_of_a_new_node_and_of_an_existing_one() {
     assert!(text.contains("\nadmin-group = \"www\"\nreader-group = \"www-read\"\n"), "{text}");
     assert!(super::settings::is_own(&text), "{text}");
     let told = super::rights_sentences(&plan.node.admin).join("\n");
-    assert!(
-        told.contains("usermod -aG www-read USER") && told.contains("remove members"),
-        "{told}"
-    );
+    assert!(told.contains("usermod -aG www-read USER") && told.contains("remove hosts"), "{told}");
     for wrong in ["/srv/www --reader-group www", "/srv/www --reader-group a:b"] {
         assert!(set_up(wrong).is_err(), "{wrong}");
     }

@@ -101,7 +101,7 @@ fn select_node(
     match (nodes.pop(), nodes.is_empty()) {
         (Some(node), true) => Ok(node),
         (None, _) if all.is_empty() => {
-            Err(CliError::Usage("No node was set up on this host.".to_owned()))
+            Err(CliError::Usage("No folder was set up on this host.".to_owned()))
         }
         (None, _) => Err(CliError::Usage(format!(
             "No such folder is set up on this host. These are:\n{}",

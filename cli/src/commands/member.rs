@@ -209,7 +209,7 @@ fn refuse_last(session: &Session, name: &str) -> Result<(), CliError> {
     }
     let folder = session.folder().map_or("FOLDER".to_owned(), shell_path);
     let text = format!(
-        "{name} is the last member, which needs no removal, so nothing was changed. To retire it, run `pickbox setup \
+        "{name} is the last host, which needs no removal, so nothing was changed. To retire it, run `pickbox setup \
          {folder} --undo` on {name}, or stop its daemon if you started that yourself. Its files stay"
     );
     Err(CliError::Refused { code: Code::LastVoter, text })

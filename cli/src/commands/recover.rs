@@ -325,7 +325,7 @@ fn found_anew(survivor: Survivor<RealDisk>) -> Result<Recreated, CliError> {
         ))
     })?;
     let done = format!(
-        "{name} is now the only member of the cluster (epoch {epoch}). Mirrors keep the files that only they have in `recovered` of their work directories."
+        "{name} is now the only host of the cluster (epoch {epoch}). Mirrors keep the files that only they have in `recovered` of their work directories."
     );
     Ok(Recreated { done, address })
 }

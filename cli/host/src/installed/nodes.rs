@@ -131,7 +131,7 @@ fn read(host: &HostFiles, instance: &Instance) -> Result<InstalledNode, CliError
 /// If it has no admin port.
 pub fn admin(node: &DaemonOptions) -> Result<SocketAddr, CliError> {
     let admin = node.admin.local_address();
-    admin.ok_or_else(|| CliError::Cluster("The node has no admin port.".to_owned()))
+    admin.ok_or_else(|| CliError::Cluster("The daemon has no admin port.".to_owned()))
 }
 
 #[cfg(test)]

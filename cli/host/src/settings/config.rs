@@ -173,7 +173,7 @@ impl Configuration {
     pub fn warnings(&self, options: &DaemonOptions) -> Vec<String> {
         let join = options.start_mode.invalid_address().map(|name| {
             let error = self.locate(not_host_port("--join", name));
-            format!("{error} The node is already a member, so it starts anyway.")
+            format!("{error} This host has already joined, so the daemon starts anyway.")
         });
         self.path_warning.iter().chain(&self.variable_warnings).cloned().chain(join).collect()
     }

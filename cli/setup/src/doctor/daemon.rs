@@ -46,7 +46,7 @@ pub(super) fn checks(node: &CheckedNode, report: &Result<StatusReport, CliError>
     }));
     // Advice and no finding: two servers are a valid choice.
     checks.extend(report.two_voters_words().map(|words| Check {
-        fix: Some(format!("{}    # shows the voters", node.status_command())),
+        fix: Some(format!("{}    # shows which hosts vote", node.status_command())),
         ..Check::ok("two voters", adviser.message(&words))
     }));
     checks.push(versions(&found_versions(report), &node.unit));

@@ -103,8 +103,8 @@ fn lost_state(folder: &Path, state: &Path) -> Option<Check> {
     let error = fs::symlink_metadata(state.join("wal")).err()?;
     (error.kind() == io::ErrorKind::NotFound).then(|| {
         let text = format!(
-            "the folder belongs to a node, but {} does not have its state. Check that its disk is mounted. If the state \
-             was deleted, run `pickbox token create --node NAME` on another member",
+            "the folder has been replicated, but {} does not have its state. Check that its disk is mounted. If the state \
+             was deleted, run `pickbox token create --node NAME` on another host",
             shell_path(state)
         );
         let fix = format!("pickbox setup {} --token-file FILE", shell_path(folder));
