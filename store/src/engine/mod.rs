@@ -18,6 +18,7 @@
 mod clients;
 mod clock;
 mod cluster;
+mod content_events;
 mod cut_adapter;
 mod cuts;
 mod databases;

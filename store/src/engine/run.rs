@@ -1,5 +1,6 @@
 //! The `apply` thread: takes events, then makes a [pass](super::pass) over the work that follows from them.
 
+use std::iter::from_fn;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use pickbox_raft::api::{Delivery, Role};
 
 use crate::engine::clock::TICK_MS;
 use crate::engine::cluster::peer_codec;
+use crate::engine::content_events::ContentEvents;
 use crate::engine::cuts::CutEvent;
 use crate::engine::deliveries::Deliveries;
 use crate::engine::fatal::Fatal;
@@ -52,6 +54,7 @@ impl Engine {
         let start = pickbox_raft::clock::now();
         self.ask_to_open();
         let (mut woken_by, mut deliveries) = (None, Deliveries::default());
+        let mut contents = ContentEvents::default();
         loop {
             let now = start.elapsed();
             self.set_time_us(u64::try_from(now.as_micros()).unwrap_or(u64::MAX));
@@ -62,7 +65,7 @@ impl Engine {
             {
                 self.event(event)?;
             }
-            let taken = self.take_events(channels, &mut deliveries)? || was_woken;
+            let taken = self.take_events(channels, &mut deliveries, &mut contents)? || was_woken;
             if channels.stop.try_recv().is_ok() {
                 return Ok(());
             }
@@ -70,7 +73,7 @@ impl Engine {
             self.send_outgoing(channels)?;
             if self.is_stalled() && !self.has_readers_to_serve() {
                 Self::rest(channels);
-            } else if !(taken || self.has_work() || deliveries.has_rest()) {
+            } else if !(taken || self.has_work() || deliveries.has_rest() || contents.has_rest()) {
                 // The engine's clock stands at the beginning of the pass.
                 let sleep =
                     self.longest_sleep().saturating_sub(start.elapsed().saturating_sub(now));
@@ -140,6 +143,7 @@ impl Engine {
         &mut self,
         channels: &Channels,
         deliveries: &mut Deliveries,
+        contents: &mut ContentEvents,
     ) -> Result<bool, Fatal> {
         // An event that waits for space must not be overtaken, so only the next pass ends a rest.
         let (mut taken, rested) = (false, self.is_stalled());
@@ -157,24 +161,28 @@ impl Engine {
             self.event(Event::Log(delivery))?;
         }
         macro_rules! take {
-            ($receiver:expr, $wrap:expr) => {
+            ($items:expr, $wrap:expr) => {
                 // All at once: a sender that waits for room is woken once, not for each.
-                for item in $receiver.try_iter().take(EVENTS_PER_PASS).collect::<Vec<_>>() {
+                for item in $items.take(EVENTS_PER_PASS).collect::<Vec<_>>() {
                     taken = true;
                     self.event($wrap(item))?;
                 }
             };
         }
-        take!(channels.requests, Event::Request);
+        take!(channels.requests.try_iter(), Event::Request);
+        let receive = || channels.contents.try_recv().ok();
         if rested || self.is_stalled() {
+            for event in from_fn(|| contents.next_without_space(receive)).take(EVENTS_PER_PASS) {
+                self.event(Event::Content(event))?;
+            }
             for (from, bytes) in channels.peers.try_iter().take(EVENTS_PER_PASS) {
                 self.peer_question(from, &bytes)?;
             }
             return Ok(taken);
         }
-        take!(channels.contents, Event::Content);
-        take!(channels.synced, Event::Synced);
-        take!(channels.peers, |(from, bytes)| Event::Peer(from, bytes));
+        take!(from_fn(|| contents.next(receive)), Event::Content);
+        take!(channels.synced.try_iter(), Event::Synced);
+        take!(channels.peers.try_iter(), |(from, bytes)| Event::Peer(from, bytes));
         if self.reads_sightings() {
             // All that the channel holds: each placed file has an echo, and edits of users wait behind the echoes.
             for _ in 0..channels.sightings.len() {

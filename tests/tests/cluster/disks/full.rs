@@ -65,6 +65,37 @@ fn a_full_disk_stops_placing_and_nothing_else() {
     assert_eq!(cluster.read(2, "f299").unwrap(), b"content 299");
 }
 
+/// Each large file of the others ends with an event for the engine, and these are more than the content worker queues.
+#[test]
+#[ignore = "needs built daemons and root: make test-cluster"]
+fn a_host_with_a_full_disk_keeps_answering_while_the_others_send_large_files() {
+    if lacks(&[ROOT, "mkfs.ext4"]) {
+        return;
+    }
+    let mut cluster = Cluster::start(3);
+    let disk = SmallDisk::mount(&cluster.root().join("small"), SIZE, &[]);
+    cluster.move_to(2, &disk);
+    cluster.await_converged();
+    disk.fill();
+    let problems = |cluster: &Cluster| cluster.pickbox(0, &["status"]).0;
+    cluster.write(0, "first", "first");
+    cluster.await_that("the full disk", |it| problems(it).contains("node3: the disk is full"));
+
+    for number in 0..400 {
+        cluster.write(0, &format!("f{number}"), noise(number, 33 << 10));
+    }
+    assert_eq!(cluster.pickbox(0, &["flush"]).1, Some(0));
+    // node3 can learn of this only from a new answer of node2.
+    let hears_others = |it: &Cluster| it.pickbox(2, &["status"]).0.contains("paused");
+    assert_eq!(cluster.pickbox(1, &["pause", "for the test"]).1, Some(0));
+    cluster.await_that("node3 hears of the pause", hears_others);
+    cluster.await_that("node3 answers", |it| !problems(it).contains("does not answer"));
+
+    assert_eq!(cluster.pickbox(1, &["resume"]).1, Some(0));
+    disk.empty();
+    cluster.await_converged();
+}
+
 /// trap T21: what a majority has no room for is waited for, by name; nobody's disk is filled up
 /// with it, and the rest goes on.
 #[test]
