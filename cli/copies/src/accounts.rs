@@ -131,7 +131,9 @@ impl TreeAccounts {
     /// Lets the files of a missing account keep its own number, whoever has that now.
     fn keep_own_numbers(&mut self, accounts: &mut Accounts) {
         accounts.keep(KeptNumbers::new());
-        for account in self.paths.keys().map(UsedAccount::account) {
+        // An account without a name only ever borrows its number.
+        let is_named = |(_, who): &(_, Principal)| matches!(who, Principal::Name(_));
+        for account in self.paths.keys().map(UsedAccount::account).filter(is_named) {
             let (kind, who) = &account;
             match (accounts.id_of(*kind, who), self.own.get(&account)) {
                 (Ok(Some(id)), _) => {
@@ -188,5 +190,42 @@ impl TreeAccounts {
             .filter(|(_, local)| local.is_missing)
             .map(|(used, _)| used.lacked())
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pickbox_store::folder::FakeNameService;
+    use pickbox_store::owner::{AccountMapping, Owner};
+    use pickbox_store::record::{Attributes, Body};
+
+    use super::*;
+
+    /// The user of a copy's entry before and after the accounts of the host change. The log has it as `name` with 101.
+    fn users(name: &str, accounts_in_turn: [&[(&str, u32)]; 2]) -> [Option<u32>; 2] {
+        let account = |name: &str, id| Account::new(name.to_owned(), id).unwrap();
+        let owner = Some(Owner { user: account(name, 101), group: account("root", 0) });
+        let attributes = Attributes { owner, ..Attributes::default() };
+        let entry = WantedEntry { body: Body::Directory, attributes };
+        let tree = WantedTree::from([(RelPath::root(), entry.clone())]);
+        let mut used = TreeAccounts::new(true);
+        used.add(&tree, tree.keys());
+        accounts_in_turn.map(|present| {
+            let names = Box::new(FakeNameService::new(present));
+            used.review(&tree, &mut Accounts::new(names, AccountMapping::ByName));
+            used.numbers_of(&entry)[0]
+        })
+    }
+
+    #[test]
+    fn a_renamed_account_keeps_its_files() {
+        assert_eq!(users("app", [&[("app", 101)], &[("renamed", 101)]]), [Some(101); 2]);
+    }
+
+    #[test]
+    fn a_new_account_does_not_get_the_files_that_borrowed_its_number() {
+        for name in ["app", ""] {
+            assert_eq!(users(name, [&[], &[("stranger", 101)]]), [Some(101), Some(0)], "'{name}'");
+        }
     }
 }
