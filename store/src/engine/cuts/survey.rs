@@ -522,7 +522,8 @@ fn is_like(entry: &DraftEntry, seen: &Seen, record: &Record) -> bool {
     let stat = &entry.seen.stat;
     let has_same_content = match stat.kind {
         Kind::Directory => stands_for(stat.mtime, record.attributes.mtime),
-        Kind::Symlink => entry.seen.body == seen.body,
+        // Otherwise the row would keep an old change time, which counts as a change during each later pause.
+        Kind::Symlink => entry.seen.body == seen.body && is_unchanged(seen, stat),
         Kind::File | Kind::Special => {
             matches!(entry.bytes, DraftBytes::Known) && is_unchanged(seen, stat)
         }

@@ -122,6 +122,23 @@ fn a_cut_has_all_but_the_ignored_files_and_satisfies_a_flush() {
     assert_eq!((rig.cuts.pending_count(), rig.failures), (0, Vec::new()));
 }
 
+/// A directory without a watch is listed for each pause, and all that differs from its row is marked.
+#[test]
+fn a_link_with_only_a_new_change_time_does_not_stop_the_cuts() {
+    let (mut rig, mut supervisor) = cutting();
+    rig.fs.symlink("page", "folder/app/link").unwrap();
+    rig.doubt("link");
+    supervisor.run(&mut rig, 15);
+    rig.change("page", Some(b"text"));
+    rig.fs.hard_link("folder/app/link", "folder/other name").unwrap();
+    for _ in 0..30 {
+        rig.doubt("link");
+        supervisor.run(&mut rig, 1);
+    }
+    assert_eq!(rig.failures, [""; 0]);
+    assert_eq!(rig.host.world.paths(), ["app/", "app/link", "app/page"]);
+}
+
 #[test]
 fn an_idle_service_is_not_paused_for_a_flush() {
     let (mut rig, mut supervisor) = cutting();

@@ -165,6 +165,11 @@ impl Rig {
             Some(bytes) => self.fs.write(&path, bytes).unwrap(),
             None => drop(self.fs.unlink(&path)),
         }
+        self.doubt(name);
+    }
+
+    /// The watcher is going to report a name, whether it has changed or not.
+    pub(super) fn doubt(&mut self, name: &str) {
         self.unreported.push(rel(&format!("app/{name}")));
     }
 
