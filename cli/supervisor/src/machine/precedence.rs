@@ -131,6 +131,9 @@ impl Vacancy {
         self.writer_silence = self.writer_silence.map(|time| time + passed.min(WATCHED_MAX));
         if sight.is_alive(&turn.node) || sight.has_come_back(turn) {
             self.writer_silence = Some(Duration::ZERO);
+        } else if sight.has_stood_by_since(turn) {
+            // It was alive after its turn, although not at this standby's first look: its daemon may be restarting.
+            self.writer_silence.get_or_insert(Duration::ZERO);
         }
         let is_alive = self.writer_silence.is_some_and(|time| time < SILENCE);
         let is_member = sight.members.iter().any(|it| it.node == turn.node);
@@ -170,10 +173,15 @@ impl Sight<'_> {
         member.and_then(|it| it.silent_for).is_some_and(|time| time < self.assignment.ttl * 7 / 10)
     }
 
-    /// Whether the host of a turn has taken a ticket since, and is still connected. Its answers share a link with its
-    /// contents, so the log can show sooner that it lives.
-    fn has_come_back(&self, turn: &Turn) -> bool {
+    /// Whether the host of a turn has taken a ticket since.
+    fn has_stood_by_since(&self, turn: &Turn) -> bool {
         self.tickets.all.get(&turn.node).is_some_and(|ticket| *ticket > turn.token)
+    }
+
+    /// The same, and it is still connected. Its answers share a link with its contents, so the log can show sooner that
+    /// it lives.
+    fn has_come_back(&self, turn: &Turn) -> bool {
+        self.has_stood_by_since(turn)
             && self.members.iter().any(|it| it.node == turn.node && it.silent_for.is_some())
     }
 
@@ -242,6 +250,36 @@ mod tests {
                 == Verdict::Take
         });
         (second.unwrap(), vacancy.has_given_up())
+    }
+
+    #[test]
+    fn a_writer_that_has_stood_by_since_its_turn_is_awaited_although_it_is_away_at_the_first_look()
+    {
+        let (ttl, end, token) = (Duration::from_secs(10), Some(TurnEnd::Lost), Index::new(5));
+        let assignment = &Assignment {
+            node: "b".into(),
+            path: RelPath::root(),
+            ttl,
+            name: None,
+            stop_timeout: ttl,
+            setup: HostCondition::default(),
+        };
+        let turns = vec![Turn { node: "a".into(), end, token, ..Turn::default() }];
+        let record = &ServiceRecord { turns, ..ServiceRecord::default() };
+        let members = &["a", "b", "c"].map(|node| MemberReading {
+            node: node.into(),
+            is_voter: true,
+            silent_for: (node != "a").then_some(Time::ZERO),
+        });
+        let taken_at = |ticket| {
+            let all = BTreeMap::from([("a".to_owned(), Index::new(ticket))]);
+            let tickets = &Tickets { all, ..Tickets::default() };
+            let mut vacancy = Vacancy::new(record, Time::ZERO);
+            (0..100).map(Time::from_secs).find(|&now| {
+                vacancy.judge(&Sight { assignment, now, record, members, tickets }) == Verdict::Take
+            })
+        };
+        assert_eq!([4, 6].map(taken_at), [Some(Time::ZERO), Some(SILENCE)]);
     }
 
     #[test]
