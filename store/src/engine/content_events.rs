@@ -54,13 +54,15 @@ mod tests {
 
     use super::*;
     use crate::content_id::ContentId;
+    use crate::contents::AdvancingOffers;
+    use crate::transfers::TransferCounts;
 
     fn fetched(number: usize) -> ContentEvent {
         ContentEvent::Fetched(ContentId::of(&number.to_le_bytes()))
     }
 
     fn progress() -> ContentEvent {
-        ContentEvent::Transfers(Vec::new(), Default::default(), Default::default())
+        ContentEvent::Transfers(Vec::new(), TransferCounts::default(), AdvancingOffers::default())
     }
 
     #[test]
