@@ -498,14 +498,14 @@ mod tests {
             (ChangeRefusal::Taken(three()), "taken", "node3 at 127.0.0.1:8003"),
             (ChangeRefusal::Connected(three()), "connected", "stop that one first"),
             (ChangeRefusal::NoSuchMember(NodeId::new(4)), "not-found", "number 4"),
-            (ChangeRefusal::LastVoter, "last-voter", "add another voter"),
+            (ChangeRefusal::LastVoter, "last-voter", "add another host"),
             (
                 ChangeRefusal::TooFew { heard: 1, needed: 2, missing: Box::new(three()) },
                 "too-few",
                 "(1 reachable, 2 needed)",
             ),
             (ChangeRefusal::Invalid, "bad-request", "1-64 letters"),
-            (ChangeRefusal::TooMany, "too-many", "64 members"),
+            (ChangeRefusal::TooMany, "too-many", "64 hosts"),
             (ChangeRefusal::Unknown, "unknown", "repeat the request"),
         ] {
             let refusal = not_changed(refusal);
