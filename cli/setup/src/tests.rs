@@ -131,7 +131,7 @@ fn a_node_is_stopped_and_keeps_its_files() {
         undo::undo(&host, None, None, false, |_| Ok(()))
             .unwrap_err()
             .to_string()
-            .contains("No node")
+            .contains("No folder")
     );
     for line in ["/srv/a --bootstrap --node-id a", "/srv/b --bootstrap --node-id a --name b"] {
         carry_out(&host, &plan_of(&host, line).steps).unwrap();
