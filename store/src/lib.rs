@@ -53,7 +53,7 @@ pub use pickbox_fs::lease;
 pub use pickbox_types::{
     access_list, breaker, bytes, content_id, counters, cut_part, cuts, data_loss, digest,
     directory_time, files, git_index, hasher, history_rows, history_status, ignored, interim,
-    kept_cuts, locks, name, node_status, observation, once, op, owner, past, pattern, reconcile,
+    kept_cuts, links, locks, name, node_status, observation, once, op, owner, past, pattern, reconcile,
     record, reftable, requests, restoring, rules, scrub, series, services, sessions, snapshots,
     status, thinning, time, transfers, why, writers, xattr, zones,
 };

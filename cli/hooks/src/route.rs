@@ -9,8 +9,7 @@ use pickbox_admin::node::Freshness;
 use pickbox_admin::{Code, path_text};
 use pickbox_client::keeping_links;
 use pickbox_store::name::RelPath;
-use pickbox_trees::Obstacle;
-use pickbox_trees::links::follow;
+use pickbox_store::links::{StrayLink, follow};
 
 /// One way. It holds until something at one of its [`Self::places`] or above them changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,8 +25,8 @@ enum Stop<E> {
     Failed(E),
 }
 
-impl<E> From<Obstacle> for Stop<E> {
-    fn from(_: Obstacle) -> Self {
+impl<E> From<StrayLink> for Stop<E> {
+    fn from(_: StrayLink) -> Self {
         Self::Stray
     }
 }

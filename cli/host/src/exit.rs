@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use std::{fmt, io};
 
 use pickbox_admin::Code;
+use pickbox_store::links::StrayLink;
 use pickbox_trees::Obstacle;
 
 use crate::settings::options::ADMIN_PORT_ABOVE;
@@ -128,6 +129,12 @@ impl CliError {
     /// For `map_err`: an error of this host while it was doing something.
     pub fn local(doing: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
         |source| Self::Local { doing: doing.into(), source }
+    }
+}
+
+impl From<StrayLink> for CliError {
+    fn from(StrayLink(path): StrayLink) -> Self {
+        Obstacle::StrayLink(path).into()
     }
 }
 

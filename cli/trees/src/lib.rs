@@ -16,7 +16,6 @@ mod directory_times;
 mod former_tree;
 pub mod holes;
 mod ledger;
-pub mod links;
 #[cfg(test)]
 mod model;
 pub mod nearby;

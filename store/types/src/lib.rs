@@ -57,6 +57,7 @@ pub mod interim;
 pub mod json_path;
 pub mod kept_cuts;
 pub mod level;
+pub mod links;
 pub mod locks;
 pub mod mirror_contact;
 pub mod mirror_status;

@@ -1,8 +1,6 @@
 //! Follows the symlinks in a path as the kernel does, but in the tree of any moment.
 
-use pickbox_types::name::{Name, RelPath};
-
-use crate::source::{Obstacle, parent};
+use crate::name::{Name, RelPath};
 
 /// Linux gives up after so many links.
 const LINKS_MAX: usize = 40;
@@ -16,12 +14,16 @@ pub struct Followed {
     pub link: Option<RelPath>,
 }
 
+/// A link that leads out of the folder, or in a circle.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StrayLink(pub RelPath);
+
 /// Follows the links on the way to a path, and with `follows_last` one at its end too. `target_at` reads the link at a
 /// path, if one is there. `folder` gives the absolute path of the folder, for a target that is absolute.
 ///
 /// # Errors
 /// Those of `target_at`, and if a link leads out of the folder or in a circle.
-pub fn follow<E: From<Obstacle>>(
+pub fn follow<E: From<StrayLink>>(
     (path, follows_last): (&RelPath, bool),
     mut target_at: impl FnMut(&RelPath) -> Result<Option<Vec<u8>>, E>,
     folder: impl Fn() -> Option<Vec<u8>>,
@@ -32,12 +34,12 @@ pub fn follow<E: From<Obstacle>>(
     let mut above = Vec::new();
     let folder_names = || folder().map(|path| names(&path));
     while let Some(name) = rest.pop() {
-        let stray = || Obstacle::StrayLink(link.clone().unwrap_or_default());
+        let stray = || StrayLink(link.clone().unwrap_or_default());
         if name == b".." && at.is_root() {
             let all = folder_names().ok_or_else(stray)?;
             above.extend(all.into_iter().nth(above.len()));
         } else if name == b".." {
-            at = parent(&at);
+            at = at.split().map(|(parent, _)| parent).unwrap_or_default();
         } else if let Some(expected) = above.pop() {
             (name == expected).then_some(()).ok_or_else(stray)?;
         } else {
@@ -51,10 +53,10 @@ pub fn follow<E: From<Obstacle>>(
             count += 1;
             if target.starts_with(b"/") {
                 (at, above) =
-                    (RelPath::root(), folder_names().ok_or(Obstacle::StrayLink(first.clone()))?);
+                    (RelPath::root(), folder_names().ok_or(StrayLink(first.clone()))?);
             }
             if count > LINKS_MAX {
-                return Err(Obstacle::StrayLink(first).into());
+                return Err(StrayLink(first).into());
             }
             rest.extend(names(&target));
         }
@@ -62,7 +64,7 @@ pub fn follow<E: From<Obstacle>>(
     if above.is_empty() {
         Ok(Followed { path: at, link })
     } else {
-        Err(Obstacle::StrayLink(link.unwrap_or_default()).into())
+        Err(StrayLink(link.unwrap_or_default()).into())
     }
 }
 
@@ -90,7 +92,7 @@ mod tests {
         let lead = |path: &str, follows_last| {
             let target_at = |at: &RelPath| {
                 let link = links.iter().find(|(link, _)| link.as_bytes() == at.as_bytes());
-                Ok::<_, Obstacle>(link.map(|(_, target)| target.as_bytes().to_vec()))
+                Ok::<_, StrayLink>(link.map(|(_, target)| target.as_bytes().to_vec()))
             };
             let path = RelPath::new(path).unwrap();
             follow((&path, follows_last), target_at, || Some(b"/srv/www".to_vec()))
