@@ -179,7 +179,7 @@ planted: ## put known bugs into a copy, one at a time, and check that the tests 
 	tests/planted/run
 
 ##@ Tests with real daemons
-.PHONY: test-cluster test-fsx test-names test-snapshot test-nginx test-releases test-upgrade test-former
+.PHONY: test-cluster test-fsx test-mounts test-names test-snapshot test-nginx test-releases test-upgrade test-former
 
 test-cluster: $(BUILT) ## run the tests with real daemons (T=part-of-a-name HOSTS=netns); with N other than 3, one short test
 	$(TESTED) NODES=$(N) HOSTS=$(HOSTS) \
@@ -191,6 +191,10 @@ test-fsx: $(BUILT) ## run fsx as a service, and compare its file on all hosts af
 	printf 'flen = 8388608\n' >$(dir $(BIN))tools/fsx.toml
 	$(TESTED) CUTS=$(or $(CUTS),300) EXERCISER='$(abspath $(dir $(BIN))tools)/bin/fsx -vv -S 1 -f $(abspath $(dir $(BIN))tools)/fsx.toml' \
 	  $(CLUSTER_TESTS) an_exercised_file
+
+test-mounts: $(BUILT) ## root: mount and unmount volumes, and save through mounted files, as a seed draws it (RUNS=10 STEPS=200 SEED=1)
+	$(TESTED) RUNS=$(if $(filter file,$(origin RUNS)),10,$(RUNS)) STEPS=$(if $(filter file,$(origin STEPS)),200,$(STEPS)) SEED=$(or $(SEED),1) \
+	  $(CLUSTER_TESTS) --nocapture mounts::drawn
 
 test-names: $(BUILT) ## root: stop three hosts with names, permute their addresses and start them; prints the slowest commit (ROUNDS=20)
 	$(TESTED) HOSTS=netns ROUNDS=$(or $(ROUNDS),20) \

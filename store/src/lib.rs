@@ -53,9 +53,9 @@ pub use pickbox_fs::lease;
 pub use pickbox_types::{
     access_list, breaker, bytes, content_id, counters, cut_part, cuts, data_loss, digest,
     directory_time, files, git_index, hasher, history_rows, history_status, ignored, interim,
-    kept_cuts, links, locks, name, node_status, observation, once, op, owner, past, pattern, reconcile,
-    record, reftable, requests, restoring, rules, scrub, series, services, sessions, snapshots,
-    status, thinning, time, transfers, why, writers, xattr, zones,
+    kept_cuts, links, locks, name, node_status, observation, once, op, owner, past, pattern,
+    reconcile, record, reftable, requests, restoring, rules, scrub, series, services, sessions,
+    snapshots, status, thinning, time, transfers, why, writers, xattr, zones,
 };
 pub use pickbox_types::{
     alarm, alert_board, brake, forget, hook_roster, hook_status, mirror_contact, mirror_status,

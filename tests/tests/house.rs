@@ -397,7 +397,13 @@ mod tests {
             words: &["inotify"],
             within: &ROOMS,
             at: &["watch/src/"],
-            except: &[("admin/src/monitor/metrics.rs", "names it in the help of two metrics")],
+            except: &[
+                ("admin/src/monitor/metrics.rs", "names it in the help of two metrics"),
+                (
+                    "store/fs/src/write_watch.rs",
+                    "the history notices writes to its own files, which the watcher does not know",
+                ),
+            ],
         },
         Door {
             of: "the clock",

@@ -113,12 +113,12 @@ mod tests {
         Some(at.join("::"))
     }
 
-    /// The owners of pending work, halts and rows, and the machines of cuts and lag, can be read and tested without the
+    /// The owners of pending work, halts and rows, and the machines of cuts, lag and mounts, can be read and tested without the
     /// engine.
     #[test]
     fn the_owners_of_state_do_not_know_the_engine() {
         let imports = Imports::of_crate("store");
-        for owner in ["pending", "gates", "rows", "cuts", "lag"] {
+        for owner in ["pending", "gates", "rows", "cuts", "lag", "mounts"] {
             let is_part = |module: &&String| module.split("::").take(2).eq(["engine", owner]);
             let parts: Vec<_> = imports.files.keys().filter(is_part).collect();
             assert!(!parts.is_empty(), "{owner} is not found");

@@ -366,7 +366,7 @@ fn barrier(answer: Answer) -> Result<Reply, Refusal> {
 
 /// What a flush could not bring into the log.
 fn partial_words(partial: &Partial) -> String {
-    let Partial { index, open, held, has_overwrites, unreadable, lacks_cut } = partial;
+    let Partial { index, open, held, has_overwrites, unreadable, lacks_cut, has_mounts } = partial;
     let mut parts = vec![format!(
         "{} open, {} held, {} unreadable; those files were not committed, but everything else \
          is committed at index {index}",
@@ -378,6 +378,12 @@ fn partial_words(partial: &Partial) -> String {
     if *lacks_cut {
         parts.push(
             "the cuts of a service keep failing, so none of its changes was committed: see `pickbox status`".to_owned(),
+        );
+    }
+    if *has_mounts {
+        parts.push(
+            "a mount hides replicated files, and nothing in it is replicated: see `pickbox status`"
+                .to_owned(),
         );
     }
     for (what, named) in [("open", open), ("held", held), ("unreadable", unreadable)] {

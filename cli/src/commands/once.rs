@@ -1,7 +1,7 @@
 //! `pickbox once`: runs a command on only one of the hosts that ask with the same key.
 //!
-//! A key cannot be given back. So a host asks for it only when its folder shows the cluster's files. A hold or a
-//! database in use can keep all hosts from that for days, so such a host asks too, after the others.
+//! A key cannot be given back. So a host asks for it only when its folder shows the cluster's files. A hold, a
+//! database in use or a mount can keep all hosts from that for days, so such a host asks too, after the others.
 
 mod writer;
 
@@ -48,8 +48,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// the key runs the command, and the others exit with 0.
 #[doc = "\n\n"]
 /// A host whose folder is missing or not up to date leaves the key to the others, and exits with 1. A host with a
-/// hold or a waiting SQLite database lets the others go first. If it does run the command, `PICKBOX_UNSETTLED` lists
-/// those paths. A command that fails or is killed is not run again.
+/// hold, a waiting SQLite database or a mount that hides replicated files lets the others go first. If it does run the
+/// command, `PICKBOX_UNSETTLED` lists those paths. A command that fails or is killed is not run again.
 #[doc = "\n\n"]
 /// In the directory of a service, or another one with the rule writer, only the writer runs the command. The other
 /// hosts exit with 1 if it does not.
@@ -67,7 +67,7 @@ pub(crate) struct OnceArguments {
     /// how long to wait for this host's folder to be up to date, at most half of --for (default 10s)
     #[argh(option, default = "10", arg_name = "duration", from_str_fn(seconds))]
     timeout: u64,
-    /// never run the command on a host with a hold or a waiting SQLite database; use it for backups
+    /// never run the command on a host with a hold, a waiting SQLite database or such a mount; use it for backups
     #[argh(switch)]
     strict: bool,
 }
@@ -118,7 +118,7 @@ pub(crate) fn run_once(
         other => other?,
     };
     let until = clock::now() + timeout.max(LAST_CHANGES);
-    let databases = folder.catch_up(Some(index), until).inspect_err(|_| {
+    let hindered = folder.catch_up(Some(index), until).inspect_err(|_| {
         say(format_args!(
             "pickbox: this host took the key {shown}, but then its folder fell behind, so no host runs the \
              command. Run it by hand, or with another key."
@@ -126,11 +126,11 @@ pub(crate) fn run_once(
     })?;
     let mut job = Command::new(program);
     job.args(words).env_remove(UNSETTLED);
-    let unsettled = [databases.unwrap_or_default(), folder.held_paths()].concat();
+    let unsettled = [hindered.unwrap_or_default(), folder.held_paths()].concat();
     if let Some(first) = unsettled.first() {
         say(format_args!(
-            "pickbox: warning: no other host took {shown}, so it runs here, although a hold or a waiting database makes \
-             this folder differ from the cluster at {first}. {UNSETTLED} lists all such paths; `pickbox status` shows \
+            "pickbox: warning: no other host took {shown}, so it runs here, although a hold, a waiting database or a mount \
+             makes this folder differ from the cluster at {first}. {UNSETTLED} lists all such paths; `pickbox status` shows \
              what to do."
         ));
         job.env(UNSETTLED, unsettled.join("\n"));
@@ -183,8 +183,8 @@ impl JobFolder<'_> {
         }
     }
 
-    /// Waits for the changes up to an index, or the latest. If holds or databases keep some out, it returns the paths
-    /// of the databases.
+    /// Waits for the changes up to an index, or the latest. If holds, databases or mounts keep some out, it returns the
+    /// paths of the databases and mounts.
     fn catch_up(
         &self,
         index: Option<Index>,

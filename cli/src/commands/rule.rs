@@ -11,9 +11,9 @@ use pickbox_client::{Access, Session, SharedFlags};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{show_json, show_text, table};
 use pickbox_raft::terminal::shell_word;
+use pickbox_store::links::Followed;
 use pickbox_store::pattern::Pattern;
 use pickbox_store::rules::{Assignment, RuleChange, RuleKey};
-use pickbox_store::links::Followed;
 use serde::Serialize;
 
 /// List, set or remove rules. A rule changes how Pickbox treats the paths that a pattern covers, on all hosts.

@@ -58,6 +58,7 @@ mod stat;
 #[cfg(test)]
 mod tests;
 mod write;
+mod write_watch;
 pub mod writers;
 mod xattrs;
 
@@ -80,7 +81,7 @@ pub use found::Found;
 pub use inherit::Inherited;
 use kernel::OpenMode;
 pub use list::{ListedEntry, Listing};
-pub use mounts::{MountLine, bind_sources};
+pub use mounts::{FolderMounts, MountLine, MountTableWatch, bind_sources};
 pub use name_service::{AccountQuery, AccountReply, NameService, Patience};
 pub use pickbox_types::stat::{Kind, Stat};
 pub use read::READ_TRIES_MAX;
@@ -88,6 +89,7 @@ use rustix::io::Errno;
 pub use socket::SocketState;
 pub use space::{Space, free_bytes};
 pub use write::{NewFile, Properties, UNFINISHED_FILE};
+pub use write_watch::{WriteWatch, Writes};
 pub use xattrs::{ReplicatedAttributes, UserAttributes};
 
 use pickbox_types::name::{DEPTH_MAX, Name, RelPath};

@@ -1,7 +1,10 @@
-//! The mark on the folder's root: it says to which node and cluster the folder belongs (trap T20).
+//! The daemon's own extended attribute, which is never replicated. On the folder's root it says to which node and cluster
+//! the folder belongs (trap T20). On a file in the history it says where that file came from.
+
+use rustix::io::Errno;
 
 use super::inherit::is_unsupported;
-use super::{Dir, FolderError, Result};
+use super::{Dir, File, FolderError, Result};
 
 /// The extended attribute; see docs/internals/format.md.
 const MARK: &[u8] = b"user.pickbox";
@@ -32,5 +35,29 @@ impl Dir {
         self.handle
             .set_attribute(MARK, mark.as_bytes())
             .map_err(|errno| FolderError::from_errno(self.path.clone(), errno))
+    }
+}
+
+impl File {
+    /// The mark of this file, if it has one that can be read.
+    #[must_use]
+    pub fn mark(&self) -> Option<Vec<u8>> {
+        self.handle.attribute(MARK).ok()
+    }
+
+    /// Sets the mark of this file.
+    ///
+    /// # Errors
+    /// Without the right to write to the file, without space, or where the file system has no attributes.
+    pub fn set_mark(&self, mark: &[u8]) -> std::result::Result<(), Errno> {
+        self.handle.set_attribute(MARK, mark)
+    }
+
+    /// Removes the mark of this file.
+    ///
+    /// # Errors
+    /// If it has none, or without the right to write to the file.
+    pub fn remove_mark(&self) -> std::result::Result<(), Errno> {
+        self.handle.remove_attribute(MARK)
     }
 }

@@ -1,36 +1,88 @@
 //! The mounts in a folder and of its parts. Mounting raises no inotify event, so only the kernel's table is up to date.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use pickbox_types::name::RelPath;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
 use crate::Folder;
 
+/// The mounts that concern a folder, as far as this process can see them. It does not see those of a container.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FolderMounts {
+    /// The mount points below the top of the folder.
+    pub points: BTreeSet<RelPath>,
+    /// The inode numbers of the single files of the folder's file system that are mounted somewhere.
+    pub files: BTreeSet<u64>,
+}
+
 impl Folder {
-    /// The mount points below the top. The list is empty if this process cannot read its mount table.
+    /// Reads the mount table. The result is empty if this process may not read it.
     #[must_use]
-    pub fn mount_points(&self) -> Vec<RelPath> {
-        let Some(top) = self.at.as_ref().and_then(|path| path.canonicalize().ok()) else {
-            return Vec::new();
+    pub fn mounts(&self) -> FolderMounts {
+        let path = self.at.as_ref().filter(|_| !self.is_simulated());
+        let Some(top) = path.and_then(|path| path.canonicalize().ok()) else {
+            return FolderMounts::default();
         };
-        let table = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
-        let lines = table.split(|byte| *byte == b'\n');
-        let listed = lines.filter_map(|line| mount_point(line, top.as_os_str().as_bytes()));
+        let table = MountLine::table_of("self");
+        let listed = table.iter().filter_map(|line| line.point_below(&top));
         // The table also has mounts that a later one hides.
-        listed.filter(|path| self.dir(path).is_err_and(|it| it.errno() == Errno::XDEV)).collect()
+        let is_in_effect =
+            |path: &RelPath| self.dir(path).is_err_and(|error| error.errno() == Errno::XDEV);
+        FolderMounts {
+            points: listed.filter(is_in_effect).collect(),
+            files: self.mounted_files(&table, &top),
+        }
     }
+
+    fn mounted_files(&self, table: &[MountLine], top: &Path) -> BTreeSet<u64> {
+        let Some(own) = innermost(table, top) else { return BTreeSet::new() };
+        // Other file systems are not examined, because one on the network may hang.
+        let alike = table.iter().filter(|line| line.device == own.device);
+        alike
+            .filter_map(|line| line.point.symlink_metadata().ok())
+            .filter(|found| found.is_file() && found.dev() == self.stat.dev)
+            .map(|found| found.ino())
+            .collect()
+    }
+}
+
+/// Tells when the mount table of this process has changed, at the cost of one system call (`proc_pid_mounts(5)`).
+#[derive(Debug)]
+pub struct MountTableWatch(Option<std::fs::File>);
+
+impl MountTableWatch {
+    /// Begins to watch for the mounts of a folder. A simulated folder has none.
+    #[must_use]
+    pub fn new(folder: &Folder) -> Self {
+        let open = || std::fs::File::open("/proc/self/mountinfo").ok();
+        Self((!folder.is_simulated()).then(open).flatten())
+    }
+
+    /// Whether something was mounted or unmounted since the last call.
+    pub fn has_changed(&mut self) -> bool {
+        let Some(table) = &self.0 else { return false };
+        let mut polled = [PollFd::new(table, PollFlags::PRI)];
+        poll(&mut polled, Some(&Timespec::default())) != Ok(0)
+    }
+}
+
+/// The mount that contains a place, which is absolute and has no symlinks.
+fn innermost<'a>(table: &'a [MountLine], place: &Path) -> Option<&'a MountLine> {
+    let around = table.iter().filter(|line| place.starts_with(&line.point));
+    around.max_by_key(|line| line.point.as_os_str().len())
 }
 
 /// The original paths of a place in a bind mount. `place` is absolute and has no symlinks, but need not exist.
 #[must_use]
 pub fn bind_sources(place: &Path) -> Vec<PathBuf> {
     let mounts = MountLine::table_of("self");
-    let around = mounts.iter().filter(|it| place.starts_with(&it.point));
-    let Some(bind) = around.max_by_key(|it| it.point.as_os_str().len()) else { return Vec::new() };
+    let Some(bind) = innermost(&mounts, place) else { return Vec::new() };
     let inode = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
     let through = |other: &MountLine| {
         let mut source = bind.source_in(other)?;
@@ -91,11 +143,12 @@ impl MountLine {
         let rest = self.root.strip_prefix(&other.root).ok()?;
         (self.device == other.device && self.root != other.root).then(|| other.point.join(rest))
     }
-}
 
-/// The mount point of a line, from `top` on.
-fn mount_point(line: &[u8], top: &[u8]) -> Option<RelPath> {
-    RelPath::new(field(line, 4)?.strip_prefix(top)?.strip_prefix(b"/")?).ok()
+    /// The path of the mount point from `top` on, if it lies below that.
+    fn point_below(&self, top: &Path) -> Option<RelPath> {
+        let rest = self.point.strip_prefix(top).ok()?;
+        RelPath::new(rest.as_os_str().as_bytes()).ok().filter(|path| !path.is_root())
+    }
 }
 
 /// A field of a line, without its octal escapes (`proc_pid_mountinfo(5)`).
@@ -130,9 +183,10 @@ mod tests {
     #[test]
     fn only_a_mount_below_the_top_has_a_path() {
         let line = br"36 35 98:0 /data /srv/my\040site/a\134b/c rw - ext4 /dev/sda1 rw";
-        assert_eq!(mount_point(line, b"/srv/my site"), Some(RelPath::new(r"a\b/c").unwrap()));
-        for top in [&b"/srv/my"[..], b"/data", br"/srv/my site/a\b/c"] {
-            assert_eq!(mount_point(line, top), None);
+        let below = |top: &str| MountLine::parse(line).unwrap().point_below(Path::new(top));
+        assert_eq!(below("/srv/my site"), Some(RelPath::new(r"a\b/c").unwrap()));
+        for top in ["/srv/my", "/data", r"/srv/my site/a\b/c"] {
+            assert_eq!(below(top), None);
         }
     }
 }

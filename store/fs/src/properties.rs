@@ -126,6 +126,14 @@ impl Dir {
 }
 
 impl File {
+    /// Sets the change time to now, and changes nothing else.
+    ///
+    /// # Errors
+    /// Without ownership.
+    pub fn touch(&self) -> std::result::Result<(), Errno> {
+        self.handle.set_mode(self.stat()?.mode)
+    }
+
     /// Changes owner, mode and time from `stat` to `wanted`, where they differ and the daemon may.
     ///
     /// # Errors

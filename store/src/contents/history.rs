@@ -5,6 +5,9 @@
 //! Small contents are also in `packs`, because a program may overwrite the file. Versions that have travelled as
 //! [patches](crate::patches) are kept as those.
 //!
+//! A program may still reach a displaced file through a mount. An object that it has written to is never deleted: it goes
+//! back to the folder (`origin`, `former_files`).
+//!
 //! Contents that a snapshot pins stay. The rest is bounded (`room`, `quota`), and shrinks before anything else is refused for
 //! lack of bytes or inodes (`trimming` for objects, `recycling` for packs). Most versions of a busy file stay only until
 //! their file is needed for a later one (`spares`).
@@ -15,6 +18,8 @@
 mod copying;
 mod durability;
 mod exempt;
+mod former_files;
+mod origin;
 mod pack_format;
 mod packs;
 mod quota;
@@ -31,6 +36,8 @@ use crossbeam_channel::{Receiver, Sender, bounded};
 use rustix::io::Errno;
 
 use self::durability::Syncs;
+use self::former_files::FormerFiles;
+use self::origin::{Origin, Suspicion, ends_with_write};
 use self::packs::{PACKS_MAX, Packs};
 use self::room::Removable;
 use super::staging::hash_file_with;
@@ -45,6 +52,8 @@ use crate::snapshots::NamedSnapshot;
 use crate::time::Time;
 
 pub(crate) use self::durability::SyncRequest;
+pub use self::former_files::FormerFile;
+pub(crate) use self::origin::Displaced;
 pub use self::pack_format::reread_pack;
 pub use self::room::Allowance;
 pub(crate) use self::room::KEPT_FREE;
@@ -66,6 +75,7 @@ pub struct HistoryStore {
     moves: Mutex<()>,
     usage: Mutex<Usage>,
     packs: Mutex<Packs>,
+    former: Mutex<FormerFiles>,
     patches: Arc<PatchStore>,
     has_reflinks: AtomicBool,
     /// Signals that the history is too large: the listener must call [`HistoryStore::trim`].
@@ -145,6 +155,15 @@ pub enum Stored {
     Known,
 }
 
+/// Why an object did not match its name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Damage {
+    /// The disk has changed its bytes. It was deleted.
+    Corruption,
+    /// A program has written to it. It was set aside for [`HistoryStore::take_written`].
+    Write,
+}
+
 /// The objects that were removed to make room.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Evicted {
@@ -205,6 +224,7 @@ impl HistoryStore {
         let store = Self {
             owner: dir.stat_self()?.ids(),
             packs: Mutex::new(Packs::open(&dir)?),
+            former: Mutex::default(),
             patches: Arc::new(PatchStore::open(dir.reopen()?)?),
             dir,
             moves: Mutex::new(()),
@@ -212,12 +232,17 @@ impl HistoryStore {
             has_reflinks: AtomicBool::new(false),
             trim_requests: bounded(1),
         };
+        // Writes are watched before the objects are listed, so that none falls between the two.
+        store.open_former_files()?;
         let mut held = HistorySize::default();
+        let mut suspects = Vec::new();
         store.each_object(|object| {
             held = held.plus(HistorySize::one(object.bytes));
+            suspects.extend(object.ends_with_write.then_some(object.content));
             Ok::<_, FolderError>(())
         })?;
         store.usage().held = held;
+        store.check_suspects(suspects);
         let limit = store.allowance_for(0)?;
         store.usage().limit = limit;
         Ok(store)
@@ -301,6 +326,10 @@ impl HistoryStore {
         lock(&self.packs)
     }
 
+    fn former(&self) -> MutexGuard<'_, FormerFiles> {
+        lock(&self.former)
+    }
+
     /// Signals that [`HistoryStore::trim`] should be called.
     #[must_use]
     pub fn trim_requests(&self) -> &Receiver<()> {
@@ -374,22 +403,28 @@ impl HistoryStore {
     /// # Errors
     /// When the entry is gone, or the disk refuses.
     pub fn keep(&self, from: &Dir, name: &Name, content: ContentId) -> Result<Stored, FolderError> {
-        self.keep_open(from, name, from.open_read(name).ok().as_ref(), content)
+        self.keep_open(from, name, from.open_read(name).ok().as_ref(), content, None)
     }
 
-    /// As [`Self::keep`], with the open file if it may be read.
+    /// Moves the entry `name` of `from` into the history as the object of `content`. `file` is that entry, if it may be
+    /// read. `displaced` describes it if it comes from the folder.
     pub(crate) fn keep_open(
         &self,
         from: &Dir,
         name: &Name,
         file: Option<&File>,
         content: ContentId,
+        displaced: Option<Displaced>,
     ) -> Result<Stored, FolderError> {
         if self.patches.has(content) {
             return from.unlink(name).map(|()| Stored::Known);
         }
         let stat = file.and_then(|file| file.stat().ok()).map_or_else(|| from.stat(name), Ok)?;
         self.take_ownership((from, name), file, &stat);
+        // The mark would show on another hard link too, which is not ours.
+        if let Some(file) = file.filter(|_| stat.nlink == 1) {
+            Origin::new(displaced, &stat).write(file);
+        }
         let _moves = lock(&self.moves);
         let copied =
             copying::needs_own_inode(&stat).then(|| self.copy_in((from, name), content).ok());
@@ -407,6 +442,12 @@ impl HistoryStore {
         if let Some(spared) = &mut usage.spared {
             spared.insert(content);
         }
+        drop(usage);
+        // A write between the caller's look and the rename has raised no event in the history.
+        let now = file.and_then(|file| file.stat().ok());
+        if displaced.zip(now).is_some_and(|(displaced, now)| displaced.mtime != now.mtime) {
+            self.review(content, Suspicion::None);
+        }
         Ok(stored)
     }
 
@@ -421,12 +462,13 @@ impl HistoryStore {
         let absent = || FolderError::Absent(self.dir.path().clone());
         let (group, object) = names(content).ok_or_else(absent)?;
         let dir = packs::subdirectory(&self.dir, &group)?;
+        self.watch(&group, &dir);
         let (stored, replaced) = match from.rename_no_replace(name, &dir, &object) {
             Ok(()) => (Stored::New, HistorySize::default()),
             Err(FolderError::Exists(_)) => {
                 self.renew(from, name, stat, content)?;
                 let old = HistorySize::one(bytes_on_disk(from, name, &from.stat(name)?));
-                from.unlink(name)?;
+                self.retire_duplicate(from, name, content)?;
                 (Stored::Known, old)
             }
             Err(error) => return Err(error),
@@ -614,8 +656,9 @@ impl HistoryStore {
         if actual == content {
             return Ok(HistoryObject::Intact(file));
         }
-        log::warn!("a corrupt old version was removed from the history: content={content}");
-        self.drop_damaged(content)?;
+        if self.drop_damaged(content)? == Damage::Corruption {
+            log::warn!("a corrupt old version was removed from the history: content={content}");
+        }
         Ok(HistoryObject::Corrupt)
     }
 
@@ -638,17 +681,25 @@ impl HistoryStore {
     ///
     /// # Errors
     /// When the disk refuses.
-    pub fn drop_damaged(&self, content: ContentId) -> Result<Evicted, FolderError> {
+    pub fn drop_damaged(&self, content: ContentId) -> Result<Damage, FolderError> {
         let _moves = lock(&self.moves);
-        self.unlink_object(content).inspect(|_| self.request_recount())
+        if self.set_aside_if_written(content, Suspicion::Changed)? {
+            return Ok(Damage::Write);
+        }
+        self.remove_object(content, unlink)?;
+        self.request_recount();
+        Ok(Damage::Corruption)
     }
 
-    /// Removes an object, if it is there. The caller holds `moves`.
+    /// Deletes the object of a content and its duplicates, except those that a program has written to. The caller holds
+    /// `moves`.
     fn unlink_object(&self, content: ContentId) -> Result<Evicted, FolderError> {
-        self.remove_object(content, |dir, object| dir.unlink(object).map(|()| true))
+        self.set_aside_if_written(content, Suspicion::None)?;
+        self.drop_duplicates(|it| it == content)?;
+        self.remove_object(content, unlink)
     }
 
-    /// The same by `remove`, which returns whether it did.
+    /// Takes an object out of the history by `remove`, which returns whether it did. The caller holds `moves`.
     fn remove_object(
         &self,
         content: ContentId,
@@ -700,7 +751,8 @@ impl HistoryStore {
                     other => other?,
                 };
                 let bytes = bytes_on_disk(&dir, &name, &stat);
-                visit(ListedObject { content, bytes, since: stat.ctime })?;
+                let ends_with_write = ends_with_write(&stat);
+                visit(ListedObject { content, bytes, since: stat.ctime, ends_with_write })?;
             }
         }
         Ok(())
@@ -714,6 +766,12 @@ struct ListedObject {
     bytes: u64,
     /// When it became history: the rename set the ctime, and nothing has changed it since.
     since: Time,
+    /// Whether its times suggest that a program has written to it.
+    ends_with_write: bool,
+}
+
+fn unlink(dir: &Dir, object: &Name) -> Result<bool, FolderError> {
+    dir.unlink(object).map(|()| true)
 }
 
 fn whole_blocks(bytes: u64) -> u64 {

@@ -60,6 +60,8 @@ impl Engine {
             self.ask_for_reads();
         }
         self.watch_databases();
+        // Nothing must be placed beneath a new mount, or put into the history while it is mounted.
+        self.mounts_pass()?;
         // Placing may replace an ignore file whose former rules were never read.
         self.retry_unread_rules()?;
         self.place_all()?;

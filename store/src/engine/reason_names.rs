@@ -49,6 +49,7 @@ names! { of_row(Wait), ROWS:
     Wait::Quarantined(Quarantined::Unexamined) => "a row waits: in quarantine",
     Wait::Quarantined(Quarantined::ForName { .. }) => "a row waits: in quarantine, for its name",
     Wait::Quarantined(Quarantined::Writer) => "a row waits: in quarantine, for a writer",
+    Wait::Quarantined(Quarantined::Mounted) => "a row waits: in quarantine, for a mount",
     Wait::Quarantined(Quarantined::Reader) => "a row waits: in quarantine, for a reader of a database",
     Wait::Quarantined(Quarantined::Commits) => "a row waits: in quarantine, for a writer of a database",
     Wait::Quarantined(Quarantined::PossibleWriter { .. }) =>

@@ -14,6 +14,7 @@ use crate::engine::cuts::CutEvent;
 use crate::engine::deliveries::Deliveries;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
+use crate::engine::mounts;
 use crate::engine::outbound::Outbound;
 use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::ports::{Channels, Event, Outgoing, Reached, Taken};
@@ -260,11 +261,10 @@ impl Engine {
         // Work that is due earlier is done at the next tick.
         let due_ms =
             self.deadline().into_iter().chain(self.next_tick(self.is_next_batch_full())).min();
-        due_ms.map_or(Duration::MAX, |due_ms| {
-            Duration::from_millis(
-                due_ms.max(self.clock.next_tick_ms).saturating_sub(self.clock.now_ms),
-            )
-        })
+        let sleep_ms = due_ms.map_or(u64::MAX, |due_ms| {
+            due_ms.max(self.clock.next_tick_ms).saturating_sub(self.clock.now_ms)
+        });
+        Duration::from_millis(sleep_ms.min(mounts::CHECK_MS))
     }
 
     fn send_outgoing(&mut self, channels: &Channels) -> Result<(), Fatal> {

@@ -52,8 +52,7 @@ pub fn follow<E: From<StrayLink>>(
             let first = link.get_or_insert(next).clone();
             count += 1;
             if target.starts_with(b"/") {
-                (at, above) =
-                    (RelPath::root(), folder_names().ok_or(StrayLink(first.clone()))?);
+                (at, above) = (RelPath::root(), folder_names().ok_or(StrayLink(first.clone()))?);
             }
             if count > LINKS_MAX {
                 return Err(StrayLink(first).into());

@@ -359,6 +359,8 @@ pub struct Partial {
     pub unreadable: PathSample,
     /// Whether the directory of a service is among these paths, because its cuts keep failing.
     pub lacks_cut: bool,
+    /// Whether mounts that hide replicated files are among the unreadable paths.
+    pub has_mounts: bool,
 }
 
 /// The position of a conflict in the list of open conflicts.

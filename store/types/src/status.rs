@@ -156,11 +156,11 @@ pub struct StoreStatus {
     pub services: Vec<crate::service_lag::ServiceProgress>,
 }
 
-/// A folder that lacks changes because of a hold, or because programs use its databases.
+/// A folder that lacks changes because of a hold, because programs use its databases, or because mounts hide files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hindered {
     /// It shows all other changes up to this entry.
     pub shown_index: u64,
-    /// The paths of those databases, as text.
+    /// The paths of those databases and mounts, as text.
     pub databases: Vec<String>,
 }

@@ -28,6 +28,7 @@ mod interfaces;
 mod large_files;
 mod locks;
 mod mirrors;
+mod mounts;
 mod operations;
 mod performance;
 mod problems;

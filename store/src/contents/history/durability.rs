@@ -89,7 +89,7 @@ impl HistoryStore {
         if stat.size <= INLINE_BYTES_MAX
             && let Some(known) = self.open_object(content)
             && hash_file(&known).is_ok_and(|(found, _)| found == content)
-            && known.set_mtime(stat.mtime).is_ok()
+            && known.touch().is_ok()
         {
             return Ok(());
         }

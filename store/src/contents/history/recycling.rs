@@ -12,7 +12,7 @@ use super::trimming::TrimError;
 use super::{HistoryStore, KEPT_FREE, SCRATCH, lock};
 use crate::content_id::ContentId;
 use crate::contents::staging::LEFT_BYTES;
-use crate::folder::{Dir, FolderError, Space};
+use crate::folder::{Dir, FolderError, Properties, Space};
 use crate::index::{Claims, IndexError, Reader};
 use crate::name::Name;
 
@@ -164,7 +164,9 @@ impl HistoryStore {
         }
         let name = Name::made(SCRATCH.to_owned());
         let written = dir.create_anew(&name)?.write_all_at(data, 0);
-        let stat = written.map_err(|error| self.failure(&error)).and_then(|()| dir.stat(&name));
+        // With the time of this write, corruption in it could pass for a program's write.
+        let dated = |()| dir.set_properties_ours(&name, Properties::OURS);
+        let stat = written.map_err(|error| self.failure(&error)).and_then(dated);
         let moved = stat.and_then(|stat| self.move_in((dir, &name), &stat, content));
         moved.map(drop).inspect_err(|_| drop(dir.unlink(&name)))
     }

@@ -1,5 +1,6 @@
 //! Gives up the file of an [interim](crate::interim) version as a *spare*, which is patched into a later version.
 
+use super::origin::Suspicion;
 use super::{HistoryStore, Usage, lock};
 use crate::content_id::ContentId;
 use crate::folder::Dir;
@@ -43,6 +44,9 @@ impl HistoryStore {
         is_free: impl FnOnce() -> bool,
     ) -> bool {
         let _moves = lock(&self.moves);
+        if self.set_aside_if_written(content, Suspicion::None) != Ok(false) {
+            return false;
+        }
         let is_recent = self.usage().recent.contains_key(&content);
         let moved = self.remove_object(content, |dir, object| {
             let may_go = !is_recent && dir.is_unshared(object) && is_free();

@@ -76,6 +76,9 @@ impl HistoryStore {
         let reviewed = self.review_quota();
         let limit = self.allowance_for(wanted)?;
         self.usage().limit = limit;
+        let moves = lock(&self.moves);
+        self.limit_duplicates();
+        drop(moves);
         // The objects are trimmed even if the packs cannot be, as on a full disk.
         let recycled = self.shrink_packs(index, limit.packed_bytes);
         let patched = self.thin_patches(index, limit.versions)?;
@@ -231,7 +234,11 @@ impl HistoryStore {
             old.extend((object.since < before).then_some(object.content));
             Ok(())
         })?;
-        self.remove_all(index, old.into_iter()).map(Some)
+        let evicted = self.remove_all(index, old.into_iter())?;
+        // A duplicate outlasts an object that was damaged or became a spare.
+        let _moves = lock(&self.moves);
+        self.drop_duplicates(|content| !self.has(content))?;
+        Ok(Some(evicted))
     }
 
     /// Visits the objects that are neither pinned nor recent, and corrects the figures.
@@ -322,7 +329,7 @@ fn describe(
     is_current: bool,
     directories: &mut Directories,
 ) -> Result<Unpinned, IndexError> {
-    let ListedObject { content, bytes, since } = *object;
+    let ListedObject { content, bytes, since, .. } = *object;
     let row = claims.row_of(content)?;
     let (lineage, is_busy) = match &row {
         // Otherwise a restore of many files could push out the versions that it has yet to bring back.

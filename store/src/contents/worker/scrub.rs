@@ -14,6 +14,7 @@ use super::content_file::ContentFile;
 use super::scrubber::{FsckStep, ScrubPass, ScrubStep, Subject};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::chunks::Chunk;
+use crate::contents::history::Damage;
 use crate::contents::live_file::{LiveFile, ReadError};
 use crate::contents::machine::TICK;
 use crate::contents::{ContentEvent, UNREADABLE};
@@ -304,11 +305,17 @@ impl ContentWorker {
     fn drop_version(&mut self, content: ContentId, report: &mut ScrubReport) {
         self.stop_serving(content);
         match self.parts.history.drop_damaged(content) {
-            Ok(_) => {
-                report.repaired.add(format!(
-                    "the old version {content} was corrupt and was removed from this host; \
-                     other hosts may still have it"
-                ));
+            Ok(damage) => {
+                report.repaired.add(match damage {
+                    Damage::Corruption => format!(
+                        "the old version {content} was corrupt and was removed from this host; \
+                         other hosts may still have it"
+                    ),
+                    Damage::Write => format!(
+                        "a program has written to the old version {content}, probably through the mount of a \
+                         single file; that file was set aside, and `pickbox status` shows where it is now"
+                    ),
+                });
                 self.notify(ContentEvent::Corrupt(content));
             }
             Err(error) => {

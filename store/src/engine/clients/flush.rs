@@ -159,8 +159,8 @@ impl Engine {
         let pending: Vec<_> = self.outgoing_items().collect();
         // They are looked up once, however many paths are flushed.
         let mut paths_of = Vec::new();
-        for (below, waiting) in by_path(question.waiting) {
-            let below = self.scope_of(&below)?;
+        for (asked, waiting) in by_path(question.waiting) {
+            let below = self.scope_of(&asked)?;
             if !question.zone.covers(self.order.services.zones().at(&below)) {
                 self.clients.barriers.flushes.widen(waiting);
                 continue;
@@ -190,6 +190,7 @@ impl Engine {
             let flush = PendingFlush {
                 cut: self.cuts.demand(&below),
                 waiting,
+                asked,
                 below,
                 items,
                 question: number,
@@ -305,7 +306,7 @@ impl Engine {
                 continue;
             }
             let open = std::mem::take(&mut landing.open);
-            let answer = self.flush_answer(&landing.below, open, landing.cut)?;
+            let answer = self.flush_answer(&landing, open)?;
             landing.answer(&answer);
         }
         self.ask_for_flushes();
@@ -317,13 +318,13 @@ impl Engine {
         self.explain_row(id).map_or(FlushRule::Passes, |why| why.flush)
     }
 
-    /// The answer to a flush that has nothing left to wait for. `cut` is its number for the cuts.
+    /// The answer to a flush that has nothing left to wait for.
     fn flush_answer(
         &mut self,
-        below: &RelPath,
+        flush: &PendingFlush,
         mut open: PathSample,
-        cut: u64,
     ) -> Result<Answer, Fatal> {
+        let PendingFlush { asked, below, cut, .. } = flush;
         if let Some(text) = self.unreplicated_service(below)? {
             return Ok(Answer::Blocked(text));
         }
@@ -331,8 +332,14 @@ impl Engine {
         for path in self.unreadable_at(below) {
             unreadable.add(path.clone(), NAMED_MAX);
         }
+        self.review_mounts()?;
+        let mounts = self.mounts_hiding(asked)?;
+        let has_mounts = !mounts.is_empty();
+        for point in mounts {
+            unreadable.add(point, NAMED_MAX);
+        }
         let mut lacks_cut = false;
-        for (directory, why) in self.cuts.refusals(below, cut) {
+        for (directory, why) in self.cuts.refusals(below, *cut) {
             // A move goes on in spite of open files, since the stop of the service helps with those.
             let sample = if why == CutTrouble::Unreadable { &mut unreadable } else { &mut open };
             sample.add(directory.clone(), NAMED_MAX);
@@ -352,6 +359,7 @@ impl Engine {
             has_overwrites,
             unreadable,
             lacks_cut,
+            has_mounts,
         })))
     }
 

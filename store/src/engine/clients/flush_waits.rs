@@ -59,6 +59,8 @@ pub(super) struct WatcherQuestion {
 pub(super) struct PendingFlush {
     pub(super) waiting: Vec<FlushRequest>,
     /// The path that they all have.
+    pub(super) asked: RelPath,
+    /// The path whose changes they wait for: the whole folder, if theirs leads through a symlink.
     pub(super) below: RelPath,
     /// The work that was pending at the watcher's answer and still is.
     pub(super) items: BTreeSet<PendingItem>,

@@ -1,5 +1,5 @@
-//! What the folder [shows](super::shown) but for holds and for databases in use. Both can last for days, on all hosts at
-//! once, and `pickbox once` has to run its job somewhere.
+//! What the folder [shows](super::shown) but for holds, databases in use and mounts that hide files. These can last for
+//! days, on all hosts at once, and `pickbox once` has to run its job somewhere.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,8 @@ impl Engine {
     /// `None` if nothing of that kind keeps the folder behind, or if the node cannot vouch for the rest.
     pub(super) fn hindered(&mut self) -> Result<Option<Hindered>, Fatal> {
         let position = self.index.position().index;
-        if self.placed_index() == position
+        let has_mounts = !self.mounts.hiding().is_empty();
+        if self.placed_index() == position && !has_mounts
             || !self.folder_progress()?.can_vouch
             || !self.may(Activity::Place)
             || !self.is_folder_at_its_path()
@@ -31,6 +32,9 @@ impl Engine {
         let unplaced = self.pending_files(position).map(|(id, _)| id);
         let (mut paths, mut others, mut has_held) = (BTreeSet::new(), Vec::new(), false);
         for id in unplaced.chain(self.inbound.outdated.all().map(|(_, id)| id)) {
+            if self.waits_for_unmount(id)? {
+                continue;
+            }
             if self.row_of(id)?.is_some_and(|row| self.pending.is_held(row)) {
                 has_held = true;
             } else if paths.len() + others.len() >= FILES_MAX {
@@ -41,14 +45,15 @@ impl Engine {
                 others.push(id);
             }
         }
-        if paths.is_empty() && !has_held {
+        if paths.is_empty() && !has_held && !has_mounts {
             return Ok(None);
         }
+        paths.extend(self.mounts.hiding().iter().cloned());
         let mut shown = position;
         for id in others {
-            // It may wait for the name of a database, or be the directory of one.
+            // It may wait for the name of a database, or be a directory above a database or a mount.
             let path = self.path_of_item(PendingItem::File(id))?;
-            if !paths.iter().any(|database| database.overlaps(&path)) {
+            if !paths.iter().any(|hindered| hindered.overlaps(&path)) {
                 shown = shown.min(self.lacks_since(id).map_or(position, LogIndex::previous));
             }
         }

@@ -2,8 +2,8 @@
 //! runner. `placed_index` and `/serving` follow from it.
 //!
 //! The answer is no while a file that the log changed up to that entry is [unplaced](crate::engine::inbound::unplaced) or
-//! waits behind a change of this disk, while owners are being corrected, and while the folder is not at its path. A local
-//! change on top of the current version leaves it yes.
+//! waits behind a change of this disk, while owners are being corrected, while a mount hides files at the path, and while
+//! the folder is not at its path. A local change on top of the current version leaves it yes.
 
 use pickbox_raft::api::Command;
 use pickbox_raft::core::ids::Index as LogIndex;
@@ -12,6 +12,7 @@ use crate::engine::clients::explain::PendingItem;
 use crate::engine::cluster::peer_requests::PeerRequest;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::{Activity, Halt};
+use crate::engine::mounts::covered;
 use crate::engine::pending::explanation::Explanation;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
@@ -43,12 +44,23 @@ impl WaitGoal {
 }
 
 /// Whether this node's folder shows everything up to an entry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::engine) enum Shown {
     Yes,
     NotYet,
-    /// Not until a person helps: with this file, or with a problem of the whole node.
-    Blocked(Option<FileId>),
+    /// Not until a person helps.
+    Blocked(Impediment),
+}
+
+/// What a person has to help with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::engine) enum Impediment {
+    /// A problem of the whole node.
+    Halt,
+    /// The change of this file cannot be placed.
+    File(FileId),
+    /// A mount at this path hides replicated files.
+    Mount(RelPath),
 }
 
 /// How much of the log the whole folder shows. It is worked out once for all waits of a pass.
@@ -68,8 +80,8 @@ impl FolderProgress {
     fn of(self, index: LogIndex) -> Shown {
         match self.blocked {
             _ if self.can_vouch && self.placed >= index => Shown::Yes,
-            _ if self.is_halted => Shown::Blocked(None),
-            Some((since, file)) if since <= index => Shown::Blocked(Some(file)),
+            _ if self.is_halted => Shown::Blocked(Impediment::Halt),
+            Some((since, file)) if since <= index => Shown::Blocked(Impediment::File(file)),
             _ => Shown::NotYet,
         }
     }
@@ -106,6 +118,7 @@ impl Engine {
 
     pub(in crate::engine) fn folder_progress(&mut self) -> Result<FolderProgress, Fatal> {
         self.review_outdated()?;
+        self.review_mounts()?;
         let mut blocked: Vec<_> = self.inbound.stuck.blocked().iter().copied().collect();
         for (_, id) in self.inbound.outdated.all().take(CHECKED_MAX) {
             blocked.extend(self.needs_person(id)?.then_some(id));
@@ -126,8 +139,15 @@ impl Engine {
         goal: &mut WaitGoal,
         progress: FolderProgress,
     ) -> Result<Shown, Fatal> {
+        // A wait for no entry at all promises nothing. Clients use it to try their permissions.
+        if progress.can_vouch
+            && goal.index > LogIndex::ZERO
+            && let Some(point) = self.mounts_hiding(&goal.below)?.into_iter().next()
+        {
+            return Ok(Shown::Blocked(Impediment::Mount(point)));
+        }
         let shown = match progress.of(goal.index) {
-            whole @ (Shown::Yes | Shown::Blocked(None)) => whole,
+            whole @ (Shown::Yes | Shown::Blocked(Impediment::Halt)) => whole,
             whole if goal.below.is_root() => whole,
             _ if !progress.can_vouch => Shown::NotYet,
             whole => self.shows_path(goal, whole)?,
@@ -147,16 +167,36 @@ impl Engine {
         goal.files.retain(|id| self.is_awaited(*id, goal.index));
         if goal.files.is_empty() {
             if self.has_symlink(&goal.below)? {
-                return Ok(whole);
+                let has_mounts = !self.mounts.hiding().is_empty();
+                return if has_mounts { self.shows_beside_mounts(goal.index) } else { Ok(whole) };
             }
             goal.files = self.awaited_files(&goal.below, goal.index)?;
         }
         for id in &goal.files {
             if self.needs_person(*id)? {
-                return Ok(Shown::Blocked(Some(*id)));
+                return Ok(Shown::Blocked(Impediment::File(*id)));
             }
         }
         Ok(if goal.files.is_empty() { Shown::Yes } else { Shown::NotYet })
+    }
+
+    /// The answer for the whole folder, except for what mounts hide. It serves for a path with a symlink, which could
+    /// otherwise mean any file, once it is known not to lead to those mounts.
+    fn shows_beside_mounts(&self, index: LogIndex) -> Result<Shown, Fatal> {
+        let unplaced = self.inbound.unplaced.all().take_while(|(since, _)| *since <= index);
+        let outdated = self.inbound.outdated.all().take_while(|(since, _)| *since <= index);
+        for (_, id) in unplaced.chain(outdated) {
+            if self.waits_for_unmount(id)? {
+                continue;
+            }
+            let is_blocked = self.needs_person(id)?;
+            return Ok(if is_blocked {
+                Shown::Blocked(Impediment::File(id))
+            } else {
+                Shown::NotYet
+            });
+        }
+        Ok(Shown::Yes)
     }
 
     /// The entry since which the folder lacks the log's version of a file.
@@ -206,8 +246,13 @@ impl Engine {
     }
 
     /// The obstacle to a file, or to everything, and its path and node.
-    pub(super) fn blocked_words(&self, file: Option<FileId>) -> Result<String, Fatal> {
-        if let Some(words) = file.map_or(Ok(None), |id| self.lacking_words(id))? {
+    pub(super) fn blocked_words(&self, impediment: &Impediment) -> Result<String, Fatal> {
+        let words = match impediment {
+            Impediment::Halt => None,
+            Impediment::File(id) => self.lacking_words(*id)?,
+            Impediment::Mount(point) => Some(covered::refusal(point, &self.name)),
+        };
+        if let Some(words) = words {
             return Ok(words);
         }
         let trouble = self.gates().check(Activity::Barrier).err().map(|halt| self.halt_line(halt));

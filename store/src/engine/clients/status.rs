@@ -9,6 +9,7 @@ use crate::engine::deletions::held_deletions::alarm;
 use crate::engine::disk::long_lists::long_list_advice;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Halt;
+use crate::engine::mounts::covered;
 use crate::engine::outbound::in_flight::Flight;
 use crate::engine::pending::explanation::{Explanation, HealthRule};
 use crate::engine::ports::{HoldLine, StoreStatus};
@@ -41,6 +42,7 @@ impl Engine {
     /// The part of the status that the store knows.
     pub(in crate::engine) fn store_status(&mut self) -> Result<StoreStatus, Fatal> {
         self.review_outdated()?;
+        self.review_mounts()?;
         let (mut waiting, ignoring) = (self.waiting(NAMED_MAX)?, self.ignore_lines()?);
         let mut hook_statuses = self.hook_statuses();
         let missing_hooks = self.add_missing_hooks(&mut hook_statuses);
@@ -56,9 +58,11 @@ impl Engine {
         alarms.extend(self.set_aside_alarm());
         alarms.extend(self.overridden_rule_alarm());
         alarms.extend(self.unreplicated_alarm()?);
+        alarms.extend((!self.mounts.hiding().is_empty()).then(|| covered::alarm(&self.name)));
         // There can be many holds, and a report to another node is cut at its end.
         alarms.extend(holds.iter().map(hold_alarm));
         let (counts, history) = (self.index.counts(), self.disk.history.held());
+        let notices = self.notices()?;
         let trouble = self.troubles().len();
         let wide = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
         Ok(StoreStatus {
@@ -78,7 +82,7 @@ impl Engine {
             recovered: self.lifecycle.recovered,
             left_out: wide(self.sightings.left_out.len()),
             ignoring,
-            notices: self.notices()?,
+            notices,
             held: wide(self.pending.held_count() + self.pending.awaiting_operator_count()),
             alarms,
             holds,
@@ -135,10 +139,11 @@ impl Engine {
     }
 
     /// Advice that does not affect the verdict.
-    fn notices(&self) -> Result<Vec<String>, Fatal> {
+    fn notices(&mut self) -> Result<Vec<String>, Fatal> {
         Ok(self
-            .appender_notices()?
+            .save_notices()?
             .into_iter()
+            .chain(self.appender_notices()?)
             .chain(self.database_notices())
             .chain(self.roster_notice())
             .collect())
@@ -255,6 +260,8 @@ impl Engine {
     /// Names up to `limit` changes that wait, after the problems that stop them. Those that need a person come first.
     pub(in crate::engine) fn waiting(&self, limit: usize) -> Result<Vec<String>, Fatal> {
         let mut lines = self.troubles();
+        let hiding = self.mounts.hiding();
+        lines.extend(hiding.iter().take(limit).map(|point| format!("{point}: {}", covered::CAUSE)));
         lines.extend(self.beyond_repair().take(limit));
         let is_alarm = |why: &Explanation| why.health == HealthRule::Alarm;
         let alarms = self.pending_items(CHECKED_MAX).filter(|(_, why)| is_alarm(why));
@@ -272,7 +279,8 @@ impl Engine {
         for (item, why) in items.into_iter().take(limit) {
             lines.push(self.pending_line(item, &why)?);
         }
-        let left = self.sightings.left_out.iter().take(limit);
+        let left =
+            self.sightings.left_out.iter().filter(|(path, _)| !hiding.contains(path)).take(limit);
         lines.extend(left.map(|(path, why)| format!("{path}: not replicated: {why}")));
         lines.truncate(limit);
         Ok(lines)

@@ -68,8 +68,8 @@ impl Engine {
                     let index = wait.goal.index;
                     wait.answer(Answer::Placed(index));
                 }
-                Shown::Blocked(file) => {
-                    wait.answer(Answer::Blocked(self.blocked_words(file)?));
+                Shown::Blocked(impediment) => {
+                    wait.answer(Answer::Blocked(self.blocked_words(&impediment)?));
                 }
                 Shown::Yes | Shown::NotYet => {
                     self.clients.barriers.waits.of_clients.insert(number, wait);
@@ -94,18 +94,20 @@ impl Engine {
             self.clients.barriers.waits.take_repeated(from, number, &asked).unwrap_or(asked);
         let progress = self.folder_progress()?;
         let state = self.shows(&mut goal, progress)?;
-        let response = self.placed_response(state, &goal)?;
+        let response = self.placed_response(&state, &goal)?;
         if matches!(state, Shown::NotYet) {
             self.clients.barriers.waits.owe(from, number, goal, self.clock.now_ms);
         }
         Ok(response)
     }
 
-    fn placed_response(&self, state: Shown, goal: &WaitGoal) -> Result<PeerResponse, Fatal> {
+    fn placed_response(&self, state: &Shown, goal: &WaitGoal) -> Result<PeerResponse, Fatal> {
         Ok(match state {
             Shown::Yes => PeerResponse::Placed { index: goal.index },
             Shown::NotYet => PeerResponse::Waits { why: self.not_yet_words(goal)? },
-            Shown::Blocked(file) => PeerResponse::Blocked { why: self.blocked_words(file)? },
+            Shown::Blocked(impediment) => {
+                PeerResponse::Blocked { why: self.blocked_words(impediment)? }
+            }
         })
     }
 
@@ -116,7 +118,7 @@ impl Engine {
             if matches!(state, Shown::NotYet) {
                 self.clients.barriers.waits.owed.insert((to, number), owed);
             } else {
-                let response = self.placed_response(state, &owed.goal)?;
+                let response = self.placed_response(&state, &owed.goal)?;
                 self.respond_to_peer(to, number, response)?;
             }
         }

@@ -294,7 +294,7 @@ impl Step<'_> {
         self.effect(CutEffect::LeaveOut(path.clone(), left_out));
         // A mount only hides what had the name.
         let is_mount = left_out == LeftOut::Beyond
-            || record.is_some() && self.view.folder().mount_points().contains(path);
+            || record.is_some() && self.view.folder().mounts().points.contains(path);
         Ok(if is_mount { Finding::Exempt } else { nothing })
     }
 

@@ -72,7 +72,7 @@ pub(super) fn was_unreadable(row: &Placed) -> bool {
 
 /// The name in quarantine for a row of a run. It has the file and its former name, as far as they are known, so that the
 /// file finds its way back even if the row is lost.
-pub(super) fn kept_name(
+pub(in crate::engine) fn kept_name(
     (run, row): (Incarnation, LocalId),
     file: Option<FileId>,
     stood: Option<&Name>,

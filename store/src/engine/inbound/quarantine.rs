@@ -10,15 +10,17 @@
 
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::UNREADABLE;
-use crate::contents::history::Stored;
+use crate::contents::history::{Displaced, Stored};
 use crate::contents::staging::hash_file;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::inbound::displaced::{
-    Writers, Written, evicted, is_closed_with, kept_name, verifies, was_unreadable, writers,
+    Writers, Written, evicted, former_file, former_name, is_closed_with, kept_name, verifies,
+    was_unreadable, writers,
 };
 use crate::engine::inbound::displaced_hashes::Hashed;
 use crate::engine::inbound::staged::file_of_staged;
+use crate::engine::mounts::saves::content_before_save;
 use crate::engine::outbound::transfers::large_content;
 use crate::engine::pending::reason::Quarantined;
 use crate::engine::sightings::attributes::AttributesUnknown;
@@ -45,7 +47,11 @@ impl Engine {
         base: Option<Base>,
         written: Written,
     ) -> Result<(), Fatal> {
+        let file = base.as_ref().map(|base| base.id).or_else(|| file_of_staged(name));
+        let displaced = Displaced { file, mtime: seen.stat.mtime };
         match (seen.stat.kind, &seen.body) {
+            // The history would take it from its owner, and delete it in the end, while the mount still shows it.
+            _ if self.mounts.shows_file(&seen.stat) => {}
             (Kind::Symlink, Some(_)) => {
                 // The log has its target.
                 if let Err(error) = self.disk.staging.unlink(name) {
@@ -61,7 +67,7 @@ impl Engine {
                 }
             }
             (Kind::File, Some(Body::File { content, size }))
-                if self.keep_if_closed(name, *content, *size) =>
+                if self.keep_if_closed(name, *content, *size, displaced) =>
             {
                 return Ok(());
             }
@@ -79,7 +85,13 @@ impl Engine {
     }
 
     /// The same if it has this content and no writer. It is opened once for all of that.
-    fn keep_if_closed(&mut self, name: &Name, content: ContentId, size: u64) -> bool {
+    fn keep_if_closed(
+        &mut self,
+        name: &Name,
+        content: ContentId,
+        size: u64,
+        displaced: Displaced,
+    ) -> bool {
         let staging = &self.disk.staging;
         let file = match staging.open_read(name) {
             Ok(file) => file,
@@ -90,7 +102,8 @@ impl Engine {
         if !is_closed_with((staging, name), &file, content, size) {
             return false;
         }
-        let kept = self.disk.history.keep_open(staging, name, Some(&file), content);
+        let kept =
+            self.disk.history.keep_open(staging, name, Some(&file), content, Some(displaced));
         self.is_kept(content, &kept)
     }
 
@@ -258,9 +271,14 @@ impl Engine {
             return self.return_to_folder(id, row);
         }
         if self.is_edit(&row)? {
-            if !self.put_back_displaced(id, &row)? {
-                self.pending.queue(id);
+            if self.put_back_displaced(id, &row)? {
+                return Ok(());
             }
+            if self.mounts.shows_file(&stat) {
+                // The mount follows the file into the folder. From here, each save would make another conflict copy.
+                return self.return_to_folder(id, row);
+            }
+            self.pending.queue(id);
             return Ok(());
         }
         self.finish_displaced(id, &row)
@@ -310,10 +328,15 @@ impl Engine {
 
     /// Whether the content of a row without a file is known elsewhere.
     fn is_seen_known(&self, row: &Placed) -> Result<bool, Fatal> {
-        match row.seen.as_ref().and_then(|seen| seen.body.as_ref()) {
-            Some(body) => self.is_content_known(body),
-            None => Ok(false),
-        }
+        let Some(body) = row.seen.as_ref().and_then(|seen| seen.body.as_ref()) else {
+            return Ok(false);
+        };
+        let Some(before) = content_before_save(&former_name(&row.name)) else {
+            return self.is_content_known(body);
+        };
+        // A program has saved this file. That is an edit even if some other file has the same bytes.
+        let agreed = former_file(&row.name).map_or(Ok(None), |id| self.index.record(id))?;
+        Ok(row.content() == Some(before) || agreed.is_some_and(|agreed| agreed.body == *body))
     }
 
     /// Whether a displaced file was edited: neither its base nor the log has its content.
@@ -348,6 +371,7 @@ impl Engine {
 
     /// Moves a displaced file that was not edited to history.
     fn finish_displaced(&mut self, id: LocalId, row: &Placed) -> Result<(), Fatal> {
+        let Some(seen) = &row.seen else { return Ok(()) };
         let until_ms =
             self.pending.quarantined_ms(id).unwrap_or(self.clock.now_ms) + UNKNOWN_WRITER_MS;
         match writers(&self.disk.quarantine, &row.name) {
@@ -357,8 +381,10 @@ impl Engine {
             }
             Writers::Unknown | Writers::None => {}
         }
-        let body = row.seen.as_ref().and_then(|seen| seen.body.as_ref());
-        let done = match body {
+        if self.mounts.shows_file(&seen.stat) {
+            return self.keep(id, Quarantined::Mounted);
+        }
+        let done = match &seen.body {
             Some(Body::File { content: UNREADABLE, .. }) => self.disk.quarantine.unlink(&row.name),
             Some(Body::File { content, size })
                 if !verifies(&self.disk.quarantine, &row.name, *content, *size) =>
@@ -366,7 +392,16 @@ impl Engine {
                 return self.look_again(id);
             }
             Some(Body::File { content, .. }) => {
-                let kept = self.disk.history.keep(&self.disk.quarantine, &row.name, *content);
+                let quarantine = &self.disk.quarantine;
+                let open = quarantine.open_read(&row.name).ok();
+                let displaced = Displaced { file: former_file(&row.name), mtime: seen.stat.mtime };
+                let kept = self.disk.history.keep_open(
+                    quarantine,
+                    &row.name,
+                    open.as_ref(),
+                    *content,
+                    Some(displaced),
+                );
                 self.drop_if_forgotten(*content);
                 kept.map(drop)
             }

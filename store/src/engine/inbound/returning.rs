@@ -9,8 +9,10 @@ use crate::agreed::conflict_name::CopyNames;
 use crate::agreed::level::Level;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
+use crate::engine::inbound::displaced::{former_file, former_name};
 use crate::engine::inbound::home::{Home, MissingDirectory};
 use crate::engine::inbound::wait_reason::{Placing, WaitReason, or_waits};
+use crate::engine::mounts::saves::content_before_save;
 use crate::engine::pending::reason::Quarantined;
 use crate::engine::state::Engine;
 use crate::folder::{Dir, FolderError, Kind, Properties};
@@ -76,7 +78,9 @@ impl Engine {
         to: &Station,
         name: &Name,
     ) -> Result<(), Fatal> {
+        let is_from_history = content_before_save(&former_name(&row.name)).is_some();
         let file = row.base.as_ref().map(|base| base.id);
+        let file = file.or_else(|| former_file(&row.name).filter(|_| is_from_history));
         // An edit wins over the deletion of its directory, and nothing is left there for it to conflict with.
         let keeps_name = file.is_some() && self.home_in_log(&row)?.directory().is_none();
         if let Some((file, seen)) = file.zip(row.seen.as_ref())
@@ -92,6 +96,11 @@ impl Engine {
             Ok(name) => name,
             Err(errno) => return self.keep(id, Quarantined::returning(errno)),
         };
+        if let Some(seen) = &row.seen
+            && (is_from_history || row.is_displaced() && self.mounts.shows_file(&seen.stat))
+        {
+            self.mounts.saves.add(&seen.stat, file);
+        }
         self.pending.release(id);
         row.base = None;
         let is_special = row.seen.as_ref().is_some_and(|seen| seen.stat.kind == Kind::Special);

@@ -8,6 +8,7 @@ use foldhash::HashMap;
 
 use crate::content_id::ContentId;
 use crate::engine::inbound::wait_reason::WaitReason;
+use crate::name::RelPath;
 use crate::record::FileId;
 
 /// Files that could not be placed, each with the reason.
@@ -85,6 +86,14 @@ impl Stuck {
         }
         self.whys.insert(id, why);
         left.filter(|content| !self.wants(*content))
+    }
+
+    /// The path at which the file system has refused a file.
+    pub(in crate::engine) fn refused_at(&self, id: FileId) -> Option<&RelPath> {
+        match self.whys.get(&id)? {
+            WaitReason::Blocked(error) => Some(error.path()),
+            _ => None,
+        }
     }
 
     fn place_of(&self, id: FileId) -> u64 {

@@ -33,6 +33,8 @@ use crate::engine::lifecycle::filling;
 use crate::engine::lifecycle::lost::{has_used_state, was_set_aside};
 use crate::engine::lifecycle::options::EngineOptions;
 use crate::engine::lifecycle::{Lifecycle, StartPhase, adoption};
+use crate::engine::mounts::Mounts;
+use crate::engine::mounts::saves::Saves;
 use crate::engine::order::Order;
 use crate::engine::outbound::{Contents, Outbound};
 use crate::engine::past::ending::EndingSnapshots;
@@ -115,6 +117,7 @@ impl Engine {
     ) -> Result<Self, Fatal> {
         let EngineOptions { me, name, incarnation, folder, state, history, .. } = options;
         let is_founding = founding_mark::exists(&state, options.newest)?;
+        let mounts = Mounts::new(&folder, Saves::load(state.dir()?)?);
         let directories = Directories { folder, state, history };
         let owners = Owners::new(options.owners, options.accounts, options.missing_accounts);
         Ok(Self {
@@ -141,6 +144,7 @@ impl Engine {
             writers: crate::engine::writers::Writers::default(),
             lags: crate::engine::lag::Lags::default(),
             cuts: Cuts::default(),
+            mounts,
             bell: Bell::default(),
             scrubs: Scrubs::default(),
             forgetting: Forgetting::default(),

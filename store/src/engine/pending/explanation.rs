@@ -363,6 +363,14 @@ impl Explanation {
                  conflict copy. If it is a log, give each host its own file",
             )
             .open(),
+            Quarantined::Mounted => passing(
+                Reason::FormerOpen,
+                "a mount of this single file still shows an old version".into(),
+            )
+            .action(
+                "mount its directory instead; a save through this mount becomes a conflict copy",
+            )
+            .reported(),
             Quarantined::Reader => passing(
                 Reason::FormerOpen,
                 "a connection to this SQLite database still has its previous version".into(),

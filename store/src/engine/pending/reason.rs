@@ -90,6 +90,8 @@ pub(in crate::engine) enum Quarantined {
     ForName { is_unread: bool },
     /// It is a former version that a program still has open for writing.
     Writer,
+    /// It is a former version that a mount of this single file still shows.
+    Mounted,
     /// It is a former version of a database, to which a connection has committed nothing.
     Reader,
     /// The same with commits, which reach no other host while it is open.

@@ -4,10 +4,13 @@
 //! watcher has reported all earlier events and disk, row and record are still the same. The path is then examined like
 //! any edit, which repairs it, and compared a last time.
 
+use rustix::io::Errno;
+
 use super::compare_path::{Compared, Mismatch};
 use super::difference::Difference;
 use super::folder_walk::{FolderStep, FolderWalk};
 use crate::engine::fatal::Fatal;
+use crate::engine::mounts::covered;
 use crate::engine::ports::{Outgoing, WatchRequest};
 use crate::engine::state::Engine;
 use crate::folder::{FolderError, Kind};
@@ -104,6 +107,10 @@ impl Engine {
             for alarm in self.account_alarms() {
                 self.scrubs.problems.add(alarm.text);
             }
+            self.review_mounts()?;
+            for point in self.mounts.hiding() {
+                self.scrubs.problems.add(covered::refusal(point, &self.name));
+            }
         }
         self.scrubs.folder_check = (!is_over).then_some(check);
         Ok(())
@@ -125,6 +132,8 @@ impl Engine {
                 ) => {
                     self.scrubs.skipped += 1;
                 }
+                // A mount is reported at the end, if it hides files.
+                FolderStep::Failed(error) if error.errno() == Errno::XDEV => {}
                 FolderStep::Failed(error) => self.scrubs.problems.add(format!(
                     "{}: cannot be listed ({}): check its permissions and the disk",
                     error.path(),

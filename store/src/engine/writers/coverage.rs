@@ -7,7 +7,6 @@ use rustix::io::Errno;
 
 use crate::alarm::Alarm;
 use crate::engine::fatal::Fatal;
-use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
 use crate::folder::FolderError;
 use crate::name::RelPath;
@@ -28,11 +27,7 @@ impl Engine {
             Err(error) if error.errno() == Errno::XDEV => return Ok(Some(Unreplicated::Mounted)),
             _ => {}
         }
-        let mut mounts = self.disk.folder.mount_points();
-        // A subvolume is in no mount table.
-        let subvolumes = self.sightings.left_out.iter().filter(|(_, why)| **why == LeftOut::Beyond);
-        mounts.extend(subvolumes.map(|(path, _)| path.clone()));
-        for mount in mounts.into_iter().filter(|mount| mount.overlaps(directory)) {
+        for mount in self.mount_points().into_iter().filter(|mount| mount.overlaps(directory)) {
             if self.ignored_here(&mount, true)?.is_none() {
                 return Ok(Some(Unreplicated::Mounted));
             }

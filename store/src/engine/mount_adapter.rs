@@ -1,0 +1,228 @@
+//! Connects [`Mounts`](super::mounts::Mounts) to the engine: it shows them the log and the rows, and acts on their changes.
+
+use std::collections::BTreeSet;
+use std::os::unix::ffi::OsStrExt;
+
+use crate::contents::history::FormerFile;
+use crate::engine::fatal::Fatal;
+use crate::engine::inbound::displaced::kept_name;
+use crate::engine::mounts::MountChanges;
+use crate::engine::mounts::covered::Covered;
+use crate::engine::mounts::saves::{notice, saved_name};
+use crate::engine::ports::WatchRequest;
+use crate::engine::sightings::left_out::LeftOut;
+use crate::engine::state::Engine;
+use crate::links::{StrayLink, follow};
+use crate::name::{Name, RelPath};
+use crate::placed::LocalId;
+use crate::record::{Body, FileId};
+
+/// The entries of a covered directory that are examined. Ignored ones leave the log, so the first few decide.
+const ENTRIES_MAX: usize = 64;
+
+/// Why a path could not be followed through its symlinks.
+enum NotFollowed {
+    Stray,
+    Failed(Fatal),
+}
+
+impl From<StrayLink> for NotFollowed {
+    fn from(_: StrayLink) -> Self {
+        Self::Stray
+    }
+}
+
+/// Mounts in the folder.
+impl Engine {
+    /// Takes in new mounts, and the saves through mounts of old versions.
+    pub(super) fn mounts_pass(&mut self) -> Result<(), Fatal> {
+        let changes = self.mounts.poll(&self.disk.folder);
+        self.follow_mounts(changes);
+        // Before that, a file in quarantine would be judged by a log or by rows that are not complete yet.
+        if self.is_live() && !self.is_recovering() {
+            for file in self.disk.history.take_written() {
+                self.take_back_save(file)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn follow_mounts(&mut self, MountChanges { mounted, unmounted }: MountChanges) {
+        if !mounted.is_empty() {
+            // An open directory leads beneath the mount, where no program would see what is placed.
+            self.disk.dirs.clear();
+        }
+        for point in mounted {
+            self.ask_watch(WatchRequest::Examine(point));
+        }
+        for point in unmounted {
+            // A program that had its working directory beneath the mount may have changed files there.
+            self.ask_watch(WatchRequest::Examine(point.clone()));
+            self.ask_watch(WatchRequest::Rescan(point));
+        }
+    }
+
+    /// The mount points and subvolumes below the top of the folder.
+    pub(super) fn mount_points(&mut self) -> BTreeSet<RelPath> {
+        let changes = self.mounts.refresh(&self.disk.folder);
+        self.follow_mounts(changes);
+        // A subvolume is in no mount table. The watcher's report may be older than an unmount.
+        let folder = &self.disk.folder;
+        let is_beyond =
+            |path: &RelPath| folder.look(path).is_surely(|stat| stat.dev != folder.identity().dev);
+        let subvolumes = (self.sightings.left_out.iter())
+            .filter(|(path, why)| **why == LeftOut::Beyond && is_beyond(path))
+            .map(|(path, _)| path);
+        self.mounts.points().iter().chain(subvolumes).cloned().collect()
+    }
+
+    /// Finds out which mounts hide replicated files now. Every answer that vouches for a path begins with this, because
+    /// it also depends on the log: another host may have put a file into a directory that was empty.
+    pub(super) fn review_mounts(&mut self) -> Result<(), Fatal> {
+        let mut hiding = BTreeSet::new();
+        for point in self.mount_points() {
+            if self.covered_at(&point)?.is_hidden() {
+                hiding.insert(point);
+            }
+        }
+        self.mounts.set_hiding(hiding);
+        Ok(())
+    }
+
+    fn covered_at(&mut self, point: &RelPath) -> Result<Covered, Fatal> {
+        // The row goes first: this disk may not have followed a rename of the log yet.
+        let row = self.resolve_local(point)?;
+        let file = match row {
+            Some(row) => self.file_of(row)?,
+            None => self.index.resolve(point)?,
+        };
+        let in_log = file.map_or(Ok(None), |id| self.index.record(id))?.map(|record| record.body);
+        let on_disk = row.map_or(Ok(None), |id| self.row(id))?.and_then(|row| row.seen?.body);
+        let Some(body) = in_log.or(on_disk) else { return Ok(Covered::Nothing) };
+        if self.ignored_here(point, body == Body::Directory)?.is_some() {
+            return Ok(Covered::Nothing);
+        }
+        Ok(match body {
+            Body::File { size, .. } => Covered::File { size },
+            Body::Symlink { .. } => Covered::Symlink,
+            Body::Directory => Covered::Directory(self.replicated_names(point, file, row)?),
+        })
+    }
+
+    /// Some of the names in a directory that are not ignored: those of the log, and those that this disk has yet to send.
+    fn replicated_names(
+        &mut self,
+        directory: &RelPath,
+        file: Option<FileId>,
+        row: Option<LocalId>,
+    ) -> Result<Vec<Name>, Fatal> {
+        let mut entries = Vec::new();
+        if let Some(file) = file {
+            for (name, id) in self.index.children(file, None, ENTRIES_MAX)? {
+                let record = self.index.record(id)?;
+                entries.push((name, record.is_some_and(|it| it.body == Body::Directory)));
+            }
+        }
+        if let Some(row) = row {
+            for (name, id) in self.tables()?.children(row, None, ENTRIES_MAX)? {
+                if self.seen_stat(id)?.is_some() {
+                    entries.push((name, self.is_directory(id)?));
+                }
+            }
+        }
+        let mut names = Vec::new();
+        for (name, is_directory) in entries {
+            if self.ignored_here(&directory.join(&name), is_directory)?.is_none() {
+                names.push(name);
+            }
+        }
+        Ok(names)
+    }
+
+    /// The mounts that hid files at, above or below a path at the last review. Symlinks on the way are followed.
+    pub(super) fn mounts_hiding(&self, path: &RelPath) -> Result<Vec<RelPath>, Fatal> {
+        if self.mounts.hiding().is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut places = vec![path.clone()];
+        let target_at = |at: &RelPath| {
+            let target = self.link_target_at(at).map_err(NotFollowed::Failed)?;
+            places.extend(target.is_some().then(|| at.clone()));
+            Ok(target)
+        };
+        let top = || self.disk.folder.path().map(|top| top.as_os_str().as_bytes().to_vec());
+        match follow((path, true), target_at, top) {
+            Ok(followed) => places.push(followed.path),
+            // It may come back into the folder anywhere.
+            Err(NotFollowed::Stray) => places.push(RelPath::root()),
+            Err(NotFollowed::Failed(error)) => return Err(error),
+        }
+        let concerns = |point: &&RelPath| places.iter().any(|place| place.overlaps(point));
+        Ok(self.mounts.hiding().iter().filter(concerns).cloned().collect())
+    }
+
+    fn link_target_at(&self, path: &RelPath) -> Result<Option<Vec<u8>>, Fatal> {
+        let record = self.index.resolve(path)?.map_or(Ok(None), |id| self.index.record(id))?;
+        Ok(match record.map(|record| record.body) {
+            Some(Body::Symlink { target }) => Some(target),
+            _ => None,
+        })
+    }
+
+    /// Whether the change of a file cannot be placed because of a mount that hides files.
+    pub(super) fn waits_for_unmount(&self, id: FileId) -> Result<bool, Fatal> {
+        let hiding = self.mounts.hiding();
+        if hiding.is_empty() {
+            return Ok(false);
+        }
+        let is_hidden = |path: &RelPath| hiding.iter().any(|point| path.is_within(point));
+        // The refusal usually tells, and saves two lookups for each of many files.
+        if self.inbound.stuck.refused_at(id).is_some_and(is_hidden) {
+            return Ok(true);
+        }
+        Ok(self.path_of_file(id)?.is_some_and(|path| is_hidden(&path)))
+    }
+}
+
+/// Mounts of single files.
+impl Engine {
+    /// Moves an old version that a program has written to from the history to quarantine, whose sweep returns it to the
+    /// folder. The history gets that version again from another host.
+    fn take_back_save(&mut self, saved: FormerFile) -> Result<(), Fatal> {
+        let content = saved.content;
+        let unique = (self.incarnation, self.rows.new_id());
+        let kept = kept_name(unique, saved.file, Some(&saved_name(content)));
+        match self.disk.history.give_back(saved, &self.disk.quarantine, &kept) {
+            Ok(()) => {
+                log::warn!("event=old_version_written content={content}");
+                self.claim_file(kept)?;
+            }
+            Err(error) if self.may_log() => log::warn!("event=history_failed error=\"{error}\""),
+            Err(_) => {}
+        }
+        if self.disk.history.has(content) {
+            return Ok(());
+        }
+        self.object_was_corrupt(content)?;
+        self.version_damaged(content)
+    }
+
+    /// The notices about mounts through which programs have saved old versions.
+    pub(super) fn save_notices(&mut self) -> Result<Vec<String>, Fatal> {
+        let mut notices = Vec::new();
+        for save in self.mounts.saves.all().to_vec() {
+            let row = self.tables()?.of_inode(save.ino)?;
+            let stat = row.map_or(Ok(None), |id| self.seen_stat(id))?;
+            let Some(row) = row.filter(|_| stat.is_some_and(|stat| save.is(&stat))) else {
+                if self.has_scanned() {
+                    self.mounts.saves.remove(save);
+                }
+                continue;
+            };
+            let Some(copy) = self.path_of_row(row)? else { continue };
+            let original = save.of.map_or(Ok(None), |id| self.index.path_of(id))?;
+            notices.push(notice(&copy, original.as_ref()));
+        }
+        Ok(notices)
+    }
+}

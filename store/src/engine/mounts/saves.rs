@@ -1,0 +1,96 @@
+//! Old versions that a program has saved through a mount.
+//!
+//! Such a file goes back into the folder as a conflict copy. The mount follows it, so later saves are ordinary edits of
+//! that copy. The status names it for as long as it exists, because the program still does not see the file itself.
+
+use serde::{Deserialize, Serialize};
+
+use crate::content_id::ContentId;
+use crate::folder::{Dir, FolderError, Stat};
+use crate::name::{Name, RelPath};
+use crate::record::FileId;
+use crate::state_file::{self, Survives};
+use crate::time::Time;
+
+/// The file of the state directory that has the list.
+const STATE_FILE: &str = "mounted-saves";
+/// The most saves that are remembered. The oldest is forgotten, and stays in the list of conflicts.
+const SAVES_MAX: usize = 64;
+/// What a name in quarantine has in place of the former name, followed by the former content.
+const PREFIX: &str = "saved.";
+
+/// A file that a program has saved through a mount.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) struct Save {
+    pub(in crate::engine) ino: u64,
+    btime: Time,
+    /// The file of the log of which it was a version, if that is known.
+    pub(in crate::engine) of: Option<FileId>,
+}
+
+impl Save {
+    /// Whether this is the metadata of the saved file.
+    pub(in crate::engine) fn is(&self, stat: &Stat) -> bool {
+        self.ino == stat.ino && self.btime == stat.btime
+    }
+}
+
+/// The saved files that may still exist, the oldest first.
+#[derive(Debug)]
+pub(in crate::engine) struct Saves {
+    all: Vec<Save>,
+    state: Dir,
+}
+
+impl Saves {
+    /// Reads the list from the state directory. A damaged one counts as empty.
+    pub(in crate::engine) fn load(state: Dir) -> Result<Self, FolderError> {
+        Ok(Self { all: state_file::load(&state, STATE_FILE)?.unwrap_or_default(), state })
+    }
+
+    pub(in crate::engine) fn all(&self) -> &[Save] {
+        &self.all
+    }
+
+    /// Notes a file that has just gone back into the folder.
+    pub(in crate::engine) fn add(&mut self, stat: &Stat, of: Option<FileId>) {
+        self.all.retain(|save| !save.is(stat));
+        if self.all.len() >= SAVES_MAX {
+            self.all.remove(0);
+        }
+        self.all.push(Save { ino: stat.ino, btime: stat.btime, of });
+        self.store();
+    }
+
+    /// Forgets a file that was deleted or replaced.
+    pub(in crate::engine) fn remove(&mut self, save: Save) {
+        self.all.retain(|it| *it != save);
+        self.store();
+    }
+
+    /// A failure costs only the notices after the next start.
+    fn store(&self) {
+        if let Err(error) = state_file::save(&self.state, STATE_FILE, &self.all, Survives::Kill) {
+            log::warn!("event=saves_not_stored error=\"{error}\"");
+        }
+    }
+}
+
+/// The end of the name in quarantine for a saved file that had this content before.
+pub(in crate::engine) fn saved_name(former: ContentId) -> Name {
+    Name::made(format!("{PREFIX}{former}"))
+}
+
+/// The content that a file had before it was saved, if this is its [`saved_name`].
+pub(in crate::engine) fn content_before_save(name: &Name) -> Option<ContentId> {
+    ContentId::parse_hex(str::from_utf8(name.as_bytes()).ok()?.strip_prefix(PREFIX)?)
+}
+
+/// The notice about a saved file that is at `copy` now. `original` is the path of the file that has replaced it.
+pub(in crate::engine) fn notice(copy: &RelPath, original: Option<&RelPath>) -> String {
+    let file = original.map_or_else(|| "a replaced or deleted file".to_owned(), RelPath::to_string);
+    format!(
+        "a mount of {file} shows an old version, and a program's saves through it go to {copy}. Restart that program \
+         or container with a mount of the directory instead of the single file, and then merge or delete the copy"
+    )
+}
