@@ -46,6 +46,10 @@ const FORMER_DEFAULTS: &str = "keeps the behaviour of version 0.4.0, so its file
 const WHOLE_FILES: &str = "keeps the behaviour of version 0.5.0, so each cut copies its changed files whole. To send \
     only the changed blocks, run:";
 
+/// The same for `defaults=0.6`.
+const ONLY_NOTICES: &str = "keeps the behaviour of version 0.6.0, so extended attributes that a move would drop only \
+    get a notice. To have them reported as a problem, run:";
+
 /// The ignored files that the cluster has. Daemons before 0.4.0 do not list them, and do not remove them either.
 fn ignored_files(session: &Session) -> Result<Vec<ReportedPath>, CliError> {
     match all_paths(session, "IGNORED") {
@@ -68,6 +72,7 @@ fn advice(session: &Session, shared: &SharedFlags) -> String {
             }
             Assignment::Defaults(ServiceDefaults::Of040) => of_service(pattern, FORMER_DEFAULTS),
             Assignment::Defaults(ServiceDefaults::Of050) => of_service(pattern, WHOLE_FILES),
+            Assignment::Defaults(ServiceDefaults::Of060) => of_service(pattern, ONLY_NOTICES),
             _ => return None,
         };
         Some(format!("{text}\n  {}\n", session.suggestion(shared, &command)))

@@ -14,7 +14,7 @@ use crate::locks::LockOp;
 use crate::op::{Incoming, Op, Outcome, Refusal};
 use crate::pattern::Pattern;
 use crate::rules::RuleChange;
-use crate::rules::ServiceDefaults;
+use crate::rules::{RuleKey, ServiceDefaults};
 use crate::services::{ServiceAction, ServiceChange, TurnReport};
 
 const TOKEN: LogIndex = LogIndex::new(3);
@@ -50,6 +50,39 @@ fn a_raise_keeps_the_defaults_with_which_a_service_has_run() {
     {
         world.change(1, vec![Op::Raise(Level::DEFAULTS)]);
         assert_eq!(world.index.rules().policy(b"app", true).defaults, keeps);
+    }
+}
+
+#[test]
+fn a_raise_to_level_12_marks_the_services_that_have_no_older_defaults() {
+    let pattern = Pattern::of_path(&rel("app")).unwrap();
+    let defaults = |world: &World| world.index.rules().policy(b"app", true).defaults;
+    let mut of_050 = world();
+    of_050.change(1, vec![Op::Raise(Level::UPKEEP)]);
+    assert_eq!(defaults(&of_050), ServiceDefaults::Of050);
+    for (is_unset, keeps) in [(false, ServiceDefaults::Of050), (true, ServiceDefaults::Of060)] {
+        let mut world = world();
+        world.change(1, vec![Op::Raise(Level::DEFAULTS)]);
+        if is_unset {
+            let unset = RuleChange::Unset(pattern.clone(), vec![RuleKey::Defaults]);
+            world.change(1, vec![Op::Rule(unset)]);
+        }
+        world.change(1, vec![Op::Raise(Level::UPKEEP)]);
+        assert_eq!(defaults(&world), keeps);
+        assert_eq!(world.index.rules().has_patches(&rel("app"), Level::UPKEEP), is_unset);
+    }
+}
+
+#[test]
+fn level_11_takes_no_rule_that_version_0_6_0_cannot_read() {
+    let mut world = world();
+    world.change(1, vec![Op::Raise(Level::DEFAULTS)]);
+    let pattern = Pattern::of_path(&rel("app")).unwrap();
+    for change in [RuleChange::Set, RuleChange::Restore] {
+        let change = change(pattern.clone(), vec!["defaults=0.6".parse().unwrap()]);
+        assert_eq!(change.level(), Level::UPKEEP);
+        world.change(1, vec![Op::Rule(change)]);
+        assert_eq!(world.index.rules().policy(b"app", true).defaults, ServiceDefaults::Of050);
     }
 }
 

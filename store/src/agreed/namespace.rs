@@ -161,9 +161,7 @@ impl<'a, 't> Namespace<'a, 't> {
                 let former = self.state.level;
                 self.state.raise(*to, self.context.index, self.context.wall_ms);
                 self.services_follow_rules();
-                if former < Level::DEFAULTS && self.state.level >= Level::DEFAULTS {
-                    self.keep_service_defaults();
-                }
+                self.keep_service_defaults(former);
                 Ok(Outcome::Raised)
             }
         }

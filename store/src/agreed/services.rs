@@ -23,22 +23,39 @@ impl Namespace<'_, '_> {
         }
     }
 
-    /// Gives each service the rule that keeps the behaviour which it has had, as far as there is room for it.
-    pub(super) fn keep_service_defaults(&mut self) {
+    /// The level has risen from `former`. Gives each service the rule that keeps the behaviour which it has had, as far
+    /// as there is room for it.
+    pub(super) fn keep_service_defaults(&mut self, former: Level) {
         let mut rules = self.rules().clone();
-        for Rule { pattern, assignment } in self.rules().all() {
-            let record = pattern.path().and_then(|it| self.state.services.at(&it));
-            let former = match assignment {
-                Assignment::Writer(_) if record.is_some_and(ServiceRecord::has_reports) => {
-                    ServiceDefaults::Of050
-                }
-                Assignment::Writer(Writer { lock: Some(_), .. }) => ServiceDefaults::Of040,
-                _ => continue,
-            };
-            let change = RuleChange::Set(pattern.clone(), vec![Assignment::Defaults(former)]);
-            rules = rules.changed(&change).unwrap_or(rules);
+        for rule in self.rules().all() {
+            if let Some(kept) = self.defaults_to_keep(rule, former) {
+                let change =
+                    RuleChange::Set(rule.pattern.clone(), vec![Assignment::Defaults(kept)]);
+                rules = rules.changed(&change).unwrap_or(rules);
+            }
         }
-        self.state.rules = Arc::new(rules);
+        if rules != *self.rules() {
+            self.state.rules = Arc::new(rules);
+        }
+    }
+
+    /// The value of `defaults` that a raise from `former` sets, if `rule` names the writer of a service.
+    fn defaults_to_keep(&self, rule: &Rule, former: Level) -> Option<ServiceDefaults> {
+        let Assignment::Writer(writer) = &rule.assignment else { return None };
+        let directory = rule.pattern.path();
+        let record = directory.as_ref().and_then(|it| self.state.services.at(it));
+        let passes = |level| former < level && level <= self.state.level;
+        if passes(Level::DEFAULTS) && record.is_some_and(ServiceRecord::has_reports) {
+            return Some(ServiceDefaults::Of050);
+        }
+        if passes(Level::DEFAULTS) && writer.lock.is_some() {
+            return Some(ServiceDefaults::Of040);
+        }
+        // A service with older defaults keeps those.
+        let defaults = self.rules().policy(directory?.as_bytes(), true).defaults;
+        let is_service = record.is_some() || writer.lock.is_some();
+        (passes(Level::UPKEEP) && is_service && defaults == ServiceDefaults::Current)
+            .then_some(ServiceDefaults::Of060)
     }
 
     /// The locks have changed. A turn whose lock is gone ends as `end`.

@@ -36,6 +36,8 @@ impl Level {
     pub const SERVICES: Self = Self(10);
     /// The rules have the key `defaults`, by which older services keep their behaviour. A content can be named by its tree.
     pub const DEFAULTS: Self = Self(11);
+    /// The rule `defaults` has the value `0.6`.
+    pub const UPKEEP: Self = Self(12);
 
     /// The level after this one.
     #[must_use]

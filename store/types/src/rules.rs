@@ -104,6 +104,8 @@ pub enum ServiceDefaults {
     Of040,
     /// That of 0.5.0: large files travel whole, not as patches.
     Of050,
+    /// That of 0.6.0: attributes that a move would drop get a notice, and are no problem.
+    Of060,
 }
 
 /// The values of all keys for one path.
@@ -210,11 +212,14 @@ impl RuleKey {
                 .map(Assignment::Unignore)
                 .into(),
             Self::Writer => Vec::new(),
-            Self::Defaults => {
-                [ServiceDefaults::Current, ServiceDefaults::Of040, ServiceDefaults::Of050]
-                    .map(Assignment::Defaults)
-                    .into()
-            }
+            Self::Defaults => [
+                ServiceDefaults::Current,
+                ServiceDefaults::Of040,
+                ServiceDefaults::Of050,
+                ServiceDefaults::Of060,
+            ]
+            .map(Assignment::Defaults)
+            .into(),
         }
     }
 }
@@ -269,6 +274,15 @@ impl Assignment {
         }
     }
 
+    /// The lowest level that has its key and its value.
+    #[must_use]
+    pub fn level(&self) -> Level {
+        match self {
+            Self::Defaults(ServiceDefaults::Of060) => Level::UPKEEP,
+            _ => self.key().level(),
+        }
+    }
+
     /// Its value as users write it.
     #[must_use]
     pub fn value(&self) -> &str {
@@ -291,6 +305,7 @@ impl Assignment {
             Self::Defaults(ServiceDefaults::Current) => "current",
             Self::Defaults(ServiceDefaults::Of040) => "0.4",
             Self::Defaults(ServiceDefaults::Of050) => "0.5",
+            Self::Defaults(ServiceDefaults::Of060) => "0.6",
         }
     }
 }
@@ -352,14 +367,18 @@ impl RuleChange {
         pattern
     }
 
-    /// The lowest level that has all its keys.
+    /// The lowest level that has all its keys and values.
     #[must_use]
     pub fn level(&self) -> Level {
         let highest = match self {
-            Self::Set(_, assignments) => assignments.iter().map(|it| it.key().level()).max(),
+            Self::Set(_, assignments) => assignments.iter().map(Assignment::level).max(),
             Self::Unset(_, keys) => keys.iter().map(|key| key.level()).max(),
             Self::Claim(..) => Some(RuleKey::Writer.level()),
-            Self::Restore(..) => Some(Level::SERVICES),
+            // Level 10 has applied the key `defaults` here, so only later levels count.
+            Self::Restore(_, assignments) => {
+                let levels = assignments.iter().map(Assignment::level);
+                levels.filter(|it| *it > Level::DEFAULTS).max().or(Some(Level::SERVICES))
+            }
         };
         highest.unwrap_or(Level::RULES)
     }
@@ -486,9 +505,10 @@ impl RuleSet {
 
     /// Whether the cuts of the service in this directory may have patches.
     #[must_use]
-    pub fn has_patches(&self, directory: &RelPath, level: crate::level::Level) -> bool {
-        level >= crate::level::Level::DEFAULTS
-            && self.policy(directory.as_bytes(), true).defaults == ServiceDefaults::Current
+    pub fn has_patches(&self, directory: &RelPath, level: Level) -> bool {
+        let defaults = self.policy(directory.as_bytes(), true).defaults;
+        level >= Level::DEFAULTS
+            && matches!(defaults, ServiceDefaults::Current | ServiceDefaults::Of060)
     }
 
     fn remove(&mut self, pattern: &Pattern, keys: &[RuleKey]) {

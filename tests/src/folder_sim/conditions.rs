@@ -22,6 +22,7 @@ pub(super) const KINDS: [&str; level::EDITIONS.len()] = [
     "a start at level 9",
     "a start at level 10",
     "a start at level 11",
+    "a start at level 12",
 ];
 
 /// The conditions of all hosts of a world. Chances are per thousand.
