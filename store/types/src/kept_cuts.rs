@@ -2,10 +2,14 @@
 //!
 //! Thinning file by file would leave each file at other moments. So the log names some moments, and each node keeps all
 //! that a service had at as many of them as it has room for (`choice`). The moment before a mass deletion or overwrite
-//! becomes a snapshot instead, which *pins* it until the admin decides (`guard`).
+//! becomes a snapshot instead, which *pins* it until the admin decides (`guard`). The files that an update has
+//! replaced do not count as deleted (`replacements`).
 
 mod choice;
 mod guard;
+mod replacements;
+#[cfg(test)]
+mod update_tests;
 
 use std::ops::Range;
 
@@ -13,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::choice::{CutContents, contents_to_keep, room_for_cuts};
 pub use self::guard::{CutChanges, CutGuard, GoneFile, GuardTerms};
+pub use self::replacements::{Arrival, ArrivalSource, FileContent};
 use crate::breaker::WINDOW_MS;
 use crate::content_id::ContentId;
 use crate::files::Index;

@@ -2,23 +2,46 @@
 
 use std::collections::BTreeMap;
 
+use crossbeam_channel::{Receiver, TryRecvError};
+
+use super::draft::CutDraft;
 use super::sealed::{CutContent, SealedCut};
+use super::service::Phase;
 use super::step::Step;
 use crate::brake::{BrakeRule, DisplacedVersion};
 use crate::breaker::HoldRule;
+use crate::engine::clock::TICK_MS;
 use crate::engine::deletions::exemptions::{is_in_snapshot, is_never_held, is_packed_on_disk};
 use crate::engine::fatal::Fatal;
-use crate::files::{self, Index};
+use crate::files::{self, FileQuery, Index};
+use crate::folder::Kind;
 use crate::history_rows::HistoryFilter;
-use crate::kept_cuts::{CutChanges, CutGuard, GoneFile, GuardTerms, ServiceKey};
+use crate::kept_cuts::{
+    Arrival, ArrivalSource, CutChanges, CutGuard, FileContent, GoneFile, GuardTerms, MassChange,
+    ServiceKey,
+};
 use crate::name::RelPath;
 use crate::op::Op;
+use crate::past::PastQuery;
 use crate::record::{Body, FileId, Record};
+use crate::requests::{Answer, Query};
 use crate::snapshots::SnapshotChange;
 use crate::thinning::YOUNG_MS;
 
 /// A file is rewritten as a routine if its path has lost so many versions within a day.
 const ROUTINE_VERSIONS: usize = 3;
+/// The pause before a pin is requested again.
+const PIN_AGAIN_MS: u64 = 2_000;
+
+/// A pin that was decided between two cuts, and that the log does not have yet.
+#[derive(Debug)]
+struct LatePin {
+    change: MassChange,
+    /// Where the answer to its request will be, while that is under way.
+    answer: Option<Receiver<Answer>>,
+    /// The earliest time of the next request.
+    due_ms: u64,
+}
 
 /// The counts of one service.
 #[derive(Debug, Default)]
@@ -27,6 +50,7 @@ struct ServiceGuards {
     committed: CutGuard,
     /// The same with the cut that is on its way, and the entry after which that was weighed.
     sending: Option<(CutGuard, Index)>,
+    late_pin: Option<LatePin>,
 }
 
 /// The counts of the services whose cuts this node has taken.
@@ -34,14 +58,24 @@ struct ServiceGuards {
 pub(super) struct CutHolds(BTreeMap<RelPath, ServiceGuards>);
 
 impl CutHolds {
-    /// The cut of a service that was weighed last has taken effect at this entry. Only now does it count.
-    pub(super) fn committed(&mut self, directory: &RelPath, index: Index) {
+    /// The cut of a service that was weighed last has taken effect at the last entry of `index`. Only now does it count.
+    pub(super) fn committed(&mut self, directory: &RelPath, index: &crate::index::Index) {
         if let Some(guards) = self.0.get_mut(directory)
             && let Some((guard, weighed)) = guards.sending.take()
         {
+            // A content that stays unknown makes up for no deletion.
+            let content_at = |path: &RelPath| FileContent::of(&index.record_at(path).ok()??.body);
             guards.committed = guard;
-            guards.committed.committed(weighed, index);
+            guards.committed.committed(weighed, index.position().index, content_at);
         }
+    }
+
+    /// When [`Step::review_holds`] is due.
+    pub(super) fn deadline(&self, now_ms: u64) -> Option<u64> {
+        let due = |it: &ServiceGuards| {
+            it.late_pin.as_ref().map(|pin| pin.due_ms).or(it.committed.review_ms())
+        };
+        self.0.values().filter_map(due).min().map(|due_ms| due_ms.max(now_ms + TICK_MS))
     }
 }
 
@@ -71,9 +105,13 @@ impl StepOrigins {
 
 impl Step<'_> {
     /// Gives a cut the operation that keeps or pins an earlier one, if it needs that. The index has the tree before it.
-    pub(super) fn weigh_cut(&mut self, cut: &mut SealedCut) -> Result<(), Fatal> {
+    pub(super) fn weigh_cut(&mut self, cut: &mut SealedCut, draft: &CutDraft) -> Result<(), Fatal> {
         let terms = self.view.guard_terms();
-        let changes = self.counted_changes(cut, terms)?;
+        let changes = CutChanges {
+            arrived: self.arrivals(cut)?,
+            left_directories: self.left_directories(draft)?,
+            ..self.counted_losses(cut, terms)?
+        };
         let all = &mut self.cuts.holds.0;
         all.retain(|directory, _| self.view.index().services().at(directory).is_some());
         let guards = all.entry(cut.directory.clone()).or_default();
@@ -85,13 +123,97 @@ impl Step<'_> {
             self.view.index().snapshots().cuts(),
         );
         if let Some(SnapshotChange::PinCut(mass)) = &change {
-            log::error!("event=cut_pinned directory=\"{}\" files={}", cut.directory, mass.files);
+            log_pin(&cut.directory, mass);
         }
         cut.companions.extend(change.map(Op::Snapshot));
         Ok(())
     }
 
-    fn counted_changes(&self, cut: &SealedCut, terms: GuardTerms) -> Result<CutChanges, Fatal> {
+    /// Decides on the mass deletions that have waited for new files in vain. There may be no further cut, and the turn
+    /// may be over.
+    pub(super) fn review_holds(&mut self) {
+        let mut all = std::mem::take(&mut self.cuts.holds.0);
+        for (directory, guards) in &mut all {
+            // A cut on its way may bring the new files, or the pin.
+            let phase = self.cuts.services.get(directory).and_then(|it| it.phase());
+            if guards.committed.review_ms().is_some_and(|due_ms| due_ms <= self.now_ms)
+                && !matches!(phase, Some(Phase::Sending))
+                && guards.late_pin.is_none()
+                && let Some(change) = guards.committed.review(
+                    ServiceKey::of(directory),
+                    self.view.guard_terms(),
+                    self.view.index().snapshots().cuts(),
+                )
+            {
+                log_pin(directory, &change);
+                guards.late_pin = Some(LatePin { change, answer: None, due_ms: self.now_ms });
+            }
+            guards.late_pin = guards.late_pin.take().and_then(|pin| self.request_pin(pin));
+        }
+        self.cuts.holds.0 = all;
+    }
+
+    /// Takes the next step of a pin. Returns it unless the log has decided on it.
+    fn request_pin(&mut self, pin: LatePin) -> Option<LatePin> {
+        match pin.answer.as_ref().map(Receiver::try_recv) {
+            Some(Ok(Answer::File(_))) => None,
+            Some(Err(TryRecvError::Empty)) => Some(pin),
+            Some(_) => Some(LatePin { answer: None, due_ms: self.now_ms + PIN_AGAIN_MS, ..pin }),
+            None if self.now_ms < pin.due_ms => Some(pin),
+            None => {
+                let query = PastQuery::ChangeSnapshots(SnapshotChange::PinCut(pin.change));
+                let answer = self.ask(Query::File(FileQuery::Past(query)));
+                Some(LatePin { answer: Some(answer), ..pin })
+            }
+        }
+    }
+
+    /// The files that a cut writes or renames. One that is renamed twice, to free a name, is one arrival.
+    fn arrivals(&self, cut: &SealedCut) -> Result<Vec<Arrival>, Fatal> {
+        let mut arrivals = BTreeMap::new();
+        let mut origins = StepOrigins::default();
+        for step in &cut.steps {
+            let arrived = match step {
+                files::Step::Put { path, content } => {
+                    content_of(content).map(|it| (path, ArrivalSource::Written(it)))
+                }
+                files::Step::Rename(at, path) => {
+                    arrivals.remove(at);
+                    let from = origins.of(at);
+                    let moved = self.former_file(from.clone())?.zip(from);
+                    moved.map(|((file, _), from)| (path, ArrivalSource::Moved { file, from }))
+                }
+                // A small file that is written again with the same bytes only gets a new time.
+                files::Step::Attributes(path, _) if !arrivals.contains_key(path) => self
+                    .former_file(origins.of(path))?
+                    .and_then(|(_, record)| FileContent::of(&record.body))
+                    .map(|it| (path, ArrivalSource::Written(it))),
+                _ => None,
+            };
+            if let Some((path, source)) = arrived {
+                let overwrites = self.former_file(origins.of(path))?.is_some();
+                arrivals.insert(path, Arrival { path: path.clone(), source, overwrites });
+            }
+            origins.follow(step);
+        }
+        Ok(arrivals.into_values().collect())
+    }
+
+    /// The directories of the log that a draft lacks, or has as other inodes.
+    fn left_directories(&self, draft: &CutDraft) -> Result<Vec<RelPath>, Fatal> {
+        let mut left = Vec::new();
+        for (path, entry) in &draft.entries {
+            if entry.as_ref().is_none_or(|it| it.is_new && it.seen.stat.kind == Kind::Directory)
+                && self.view.index().record_at(path)?.is_some_and(|it| it.body == Body::Directory)
+            {
+                left.push(path.clone());
+            }
+        }
+        Ok(left)
+    }
+
+    /// The files that a cut deletes and the versions that it displaces, as far as they count.
+    fn counted_losses(&self, cut: &SealedCut, terms: GuardTerms) -> Result<CutChanges, Fatal> {
         let pinned = self
             .view
             .index()
@@ -110,10 +232,7 @@ impl Step<'_> {
             };
             let former = self.former_file(origins.of(path))?;
             origins.follow(step);
-            let Some((file, record)) = former else {
-                changes.created.extend(puts_file(step).then(|| path.clone()));
-                continue;
-            };
+            let Some((file, record)) = former else { continue };
             let made = record.made();
             let is_exempt = match step {
                 // The rest of a mass change needs no second pin.
@@ -161,9 +280,17 @@ impl Step<'_> {
     }
 }
 
-fn puts_file(step: &files::Step<CutContent>) -> bool {
-    match step {
-        files::Step::Put { content: CutContent::Here(new), .. } => new.body != Body::Directory,
-        _ => matches!(step, files::Step::Put { .. }),
+/// `None` for a directory.
+fn content_of(content: &CutContent) -> Option<FileContent> {
+    match content {
+        CutContent::Here(new) => FileContent::of(&new.body),
+        CutContent::File(new) => {
+            let size = new.patched.map_or(new.stat.size, |(_, size)| size);
+            Some(FileContent { size, id: None })
+        }
     }
+}
+
+fn log_pin(directory: &RelPath, change: &MassChange) {
+    log::error!("event=cut_pinned directory=\"{directory}\" files={}", change.files);
 }

@@ -50,7 +50,7 @@ impl Step<'_> {
             );
             self.cuts.landed = self.view.index().position().index;
             service.pace.succeeded(attempt.began_ms, copied_bytes, self.now_ms);
-            self.cuts.holds.committed(&service.directory, self.view.index().position().index);
+            self.cuts.holds.committed(&service.directory, self.view.index());
             let since_ms = draft.since_ms.unwrap_or(attempt.began_ms);
             self.effect(CutEffect::Committed { directory: service.directory.clone(), since_ms });
         } else {

@@ -255,6 +255,6 @@ impl Cuts {
         let idle = self.services.values().filter(|it| it.attempt.is_none());
         let readings = idle.filter_map(|it| it.doubts.due_ms());
         let tick = self.services.values().any(is_busy).then_some(now_ms + TICK_MS);
-        answers.chain(readings).chain(tick).min()
+        answers.chain(readings).chain(tick).chain(self.holds.deadline(now_ms)).min()
     }
 }

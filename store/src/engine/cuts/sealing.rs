@@ -115,7 +115,7 @@ impl Step<'_> {
         service: &mut ServiceCuts,
         mut cut: SealedCut,
     ) -> Result<(), Fatal> {
-        self.weigh_cut(&mut cut)?;
+        self.weigh_cut(&mut cut, &service.draft)?;
         if self.view.holds(Condition::AfterOutage)
             && service.pace.status().count == 0
             && cut.companions.is_empty()

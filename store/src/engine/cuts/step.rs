@@ -138,6 +138,7 @@ impl<'a> Step<'a> {
     fn take_event(&mut self, event: CutEvent<'_>) -> Result<(), Fatal> {
         match event {
             CutEvent::Pass => {
+                self.review_holds();
                 for directory in self.cuts.services.keys().cloned().collect::<Vec<_>>() {
                     for task in [Task::Switch, Task::Advance, Task::Report] {
                         self.then(&directory, task);

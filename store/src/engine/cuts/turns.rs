@@ -72,7 +72,11 @@ impl Step<'_> {
         directory: &RelPath,
         action: ServiceAction,
     ) -> Receiver<Answer> {
-        let query = Query::ChangeService(ServiceChange { directory: directory.clone(), action });
+        self.ask(Query::ChangeService(ServiceChange { directory: directory.clone(), action }))
+    }
+
+    /// Makes a request as a client would, and returns where its answer will be.
+    pub(super) fn ask(&mut self, query: Query) -> Receiver<Answer> {
         let (sender, receiver) = bounded(1);
         // Nobody listens if the turn is sent by then.
         let reply = Box::new(move |answer| drop(sender.try_send(answer)));

@@ -2,9 +2,13 @@
 //!
 //! Pure. A mass change can span many cuts, and by the time it is one, the busy files of the first are gone. So the moment
 //! before each cut that takes away much more than usual is reserved, and can be pinned later.
+//!
+//! An update can look like a mass deletion for a few cuts, while its new files wait elsewhere in the service. If that may
+//! be so, the decision is put off until they have arrived or nothing happens any more.
 
 use std::collections::{BTreeMap, VecDeque};
 
+use super::replacements::{Arrival, ArrivalSource, CutRecord, Evidence, FileContent, RecentCuts};
 use super::{KeptCuts, MassChange, ServiceKey};
 use crate::brake::{Brake, BrakeRule, DisplacedVersion, HistoryRoom};
 use crate::breaker::{Breaker, FolderSize, HoldRule, Verdict, WINDOW_MS};
@@ -17,6 +21,12 @@ use crate::snapshots::SnapshotChange;
 const SERIES_PAUSE_MS: u64 = 10_000;
 /// The most groups of displaced versions that are remembered.
 const DISPLACED_MAX: usize = 4_096;
+/// A mass deletion that may be an update is pinned when its count has not changed for so long...
+const SUCCESSORS_MS: u64 = 20_000;
+/// ...and at the latest after this time.
+const UNDECIDED_MS_MAX: u64 = 120_000;
+/// The time between two looks at it.
+const REVIEW_MS: u64 = 2_000;
 
 /// A file or symlink that a cut deletes.
 #[derive(Clone, Debug)]
@@ -34,8 +44,10 @@ pub struct GoneFile {
 pub struct CutChanges {
     /// The deleted files.
     pub deleted: Vec<GoneFile>,
-    /// The new ones.
-    pub created: Vec<RelPath>,
+    /// The written and the renamed ones.
+    pub arrived: Vec<Arrival>,
+    /// The directories that are deleted, renamed, or exchanged for others.
+    pub left_directories: Vec<RelPath>,
     /// The versions that only the histories have afterwards.
     pub displaced: Vec<DisplacedVersion>,
 }
@@ -87,11 +99,31 @@ impl RecentPeak {
     }
 }
 
+/// A mass deletion whose files may be about to be replaced.
+#[derive(Clone, Copy, Debug)]
+struct Undecided {
+    /// When it became one. The breaker's clock stands at this time, so that none of its files is forgotten.
+    since_ms: u64,
+    /// The number of lost files, and since when it has been that.
+    lost: u64,
+    changed_ms: u64,
+    /// When it is looked at again.
+    review_ms: u64,
+}
+
+impl Undecided {
+    fn is_overdue(self, now_ms: u64) -> bool {
+        now_ms >= (self.changed_ms + SUCCESSORS_MS).min(self.since_ms + UNDECIDED_MS_MAX)
+    }
+}
+
 /// What the recent cuts of a service have taken away.
 #[derive(Clone, Debug, Default)]
 pub struct CutGuard {
     /// Each loss has its directory.
     breaker: Breaker<(RelPath, EndedVersions)>,
+    recent: RecentCuts,
+    undecided: Option<Undecided>,
     brake: Brake,
     displaced: VecDeque<EndedVersions>,
     lost_files: RecentPeak,
@@ -108,44 +140,96 @@ impl CutGuard {
         kept: &KeptCuts,
     ) -> Option<SnapshotChange> {
         let now_ms = terms.size.now_ms;
-        let lost = self.count_deleted(changes, terms);
+        let was_undecided = self.undecided.is_some();
+        let lost_before = self.count_deleted(changes, terms);
         let verdict = self.count_displaced(&changes.displaced, terms);
-        let mass = self.breaker.mass(terms.deletions);
-        let ended: Vec<_> = if let Some(newest) = mass {
-            let losses = self.breaker.losses().filter(|(file, ..)| *file < newest);
-            losses.map(|(.., (_, ended))| *ended).collect()
-        } else if verdict == Verdict::Hold {
+        if let Some(mass) = self.review(service, terms, kept) {
+            return Some(SnapshotChange::PinCut(mass));
+        }
+        if verdict == Verdict::Hold {
             let worst = self.brake.worst().map_or(terms.last, |(index, _)| index);
-            self.displaced
-                .iter()
-                .filter(|it| (it.made..=it.last).contains(&worst))
-                .copied()
-                .collect()
-        } else {
-            let bytes = changes.displaced.iter().map(|it| it.bytes()).fold(0, u64::saturating_add);
-            let percent = bytes / (terms.room.bytes / 100).max(1);
-            let surges = [
-                self.lost_files.surges(lost, now_ms),
-                self.displaced_percent.surges(percent, now_ms),
-            ];
-            if !surges.contains(&true) {
-                return None;
-            }
-            self.breaker.begin_series();
-            return Some(SnapshotChange::ReserveCut);
+            let displaced = self.displaced.iter().filter(|it| (it.made..=it.last).contains(&worst));
+            let mass = mass_change(service, displaced.copied().collect(), kept, terms.last);
+            *self = Self::default();
+            return Some(SnapshotChange::PinCut(MassChange { lacks_room: true, ..mass }));
+        }
+        let bytes = changes.displaced.iter().map(|it| it.bytes()).fold(0, u64::saturating_add);
+        let percent = bytes / (terms.room.bytes / 100).max(1);
+        let lost = self.breaker.lost_count().saturating_sub(lost_before);
+        let reasons = [
+            self.lost_files.surges(lost, now_ms),
+            self.displaced_percent.surges(percent, now_ms),
+            self.undecided.is_some() && !was_undecided,
+        ];
+        if !reasons.contains(&true) {
+            return None;
+        }
+        self.breaker.begin_series();
+        Some(SnapshotChange::ReserveCut)
+    }
+
+    /// When [`Self::review`] is due although no cut is weighed.
+    #[must_use]
+    pub fn review_ms(&self) -> Option<u64> {
+        self.undecided.map(|it| it.review_ms)
+    }
+
+    /// Decides whether the deletions so far are a mass change that has to be pinned now.
+    pub fn review(
+        &mut self,
+        service: ServiceKey,
+        terms: GuardTerms,
+        kept: &KeptCuts,
+    ) -> Option<MassChange> {
+        let now_ms = terms.size.now_ms;
+        if self.review_ms().is_some_and(|due_ms| now_ms < due_ms) {
+            return None;
+        }
+        let former = self.undecided.take();
+        self.breaker.mass(terms.deletions)?;
+        for file in self.recent.replaced(Evidence::Proven) {
+            self.breaker.remove(file);
+        }
+        let Some(newest) = self.breaker.mass(terms.deletions) else {
+            // An update does not make so many deletions usual.
+            self.lost_files = RecentPeak::default();
+            return None;
         };
+        let lost = self.breaker.lost_count();
+        let undecided = Undecided {
+            since_ms: former.map_or(now_ms, |it| it.since_ms),
+            lost,
+            changed_ms: former.filter(|it| it.lost == lost).map_or(now_ms, |it| it.changed_ms),
+            review_ms: now_ms + REVIEW_MS,
+        };
+        if !undecided.is_overdue(now_ms) && self.may_be_update(terms.deletions) {
+            self.undecided = Some(undecided);
+            return None;
+        }
+        let losses = self.breaker.losses().filter(|(file, ..)| *file < newest);
+        let ended = losses.map(|(.., (_, ended))| *ended).collect();
         *self = Self::default();
-        let series = last_series(ended);
-        Some(SnapshotChange::PinCut(MassChange {
-            service,
-            after: fullest_moment(&series, kept, terms.last),
-            files: series.iter().map(|it| it.count).sum(),
-            lacks_room: mass.is_none(),
-        }))
+        Some(mass_change(service, ended, kept, terms.last))
+    }
+
+    /// Whether the service has enough new files to bring the losses below the limit.
+    fn may_be_update(&self, rule: HoldRule) -> bool {
+        let mut at_best = self.breaker.clone();
+        for file in self.recent.replaced(Evidence::Possible) {
+            at_best.remove(file);
+        }
+        at_best.mass(rule).is_none()
     }
 
     /// The cut that was weighed after the entry `weighed` has taken effect at `index`. Other entries can lie between them.
-    pub fn committed(&mut self, weighed: Index, index: Index) {
+    /// `content_at` gives what the log has at a path now.
+    pub fn committed(
+        &mut self,
+        weighed: Index,
+        index: Index,
+        content_at: impl Fn(&RelPath) -> Option<FileContent>,
+    ) {
+        self.recent.complete(content_at);
         let correct = |ended: &mut EndedVersions| {
             if ended.last == weighed {
                 ended.last = index.previous();
@@ -159,29 +243,49 @@ impl CutGuard {
         }
     }
 
-    /// Returns by how much the losses have grown. A new file makes up for a lost one of its directory.
+    /// Returns the number of lost files before this cut.
     fn count_deleted(&mut self, changes: &CutChanges, terms: GuardTerms) -> u64 {
-        let directory = |path: &RelPath| path.split().map(|(above, _)| above).unwrap_or_default();
+        let now_ms = self.undecided.map_or(terms.size.now_ms, |it| it.since_ms);
+        let size = FolderSize { now_ms, ..terms.size };
         // This drops the losses that are too old.
-        self.breaker.count(terms.size, []);
+        self.breaker.count(size, []);
         let before = self.breaker.lost_count();
         let gone = changes
             .deleted
             .iter()
-            .map(|it| (it.file, (directory(&it.path), terms.ended(it.made, 1))));
-        self.breaker.count(terms.size, gone);
+            .map(|it| (it.file, (directory_of(&it.path), terms.ended(it.made, 1))));
+        self.breaker.count(size, gone);
+        // Once the deletions are too many, a new file proves nothing: the service may be starting from scratch.
+        let offsets =
+            if self.undecided.is_none() { self.offset(&changes.arrived) } else { BTreeMap::new() };
+        self.recent.push(CutRecord {
+            at_ms: now_ms,
+            deleted: changes.deleted.iter().map(|it| (it.file, it.path.clone())).collect(),
+            arrived: changes.arrived.clone(),
+            left_directories: changes.left_directories.clone(),
+            offsets,
+        });
+        before
+    }
+
+    /// Lets each new file make up for a lost one of its directory. Returns those, by the positions of the new ones.
+    fn offset(&mut self, arrived: &[Arrival]) -> BTreeMap<usize, FileId> {
         let mut vacancies = BTreeMap::<_, Vec<_>>::new();
         for (file, _, (directory, _)) in self.breaker.losses() {
-            vacancies.entry(directory.as_bytes()).or_default().push(file);
+            vacancies.entry(directory).or_default().push(file);
         }
-        let replaced = changes
-            .created
-            .iter()
-            .filter_map(|it| vacancies.get_mut(directory(it).as_bytes())?.pop());
-        for file in replaced.collect::<Vec<_>>() {
-            self.breaker.remove(file);
+        let is_new =
+            |it: &Arrival| matches!(it.source, ArrivalSource::Written(_)) && !it.overwrites;
+        let created = arrived.iter().enumerate().filter(|(_, it)| is_new(it));
+        let offsets: BTreeMap<_, _> = created
+            .filter_map(|(position, it)| {
+                Some((position, vacancies.get_mut(&directory_of(&it.path))?.pop()?))
+            })
+            .collect();
+        for file in offsets.values() {
+            self.breaker.remove(*file);
         }
-        self.breaker.lost_count().saturating_sub(before)
+        offsets
     }
 
     fn count_displaced(&mut self, versions: &[DisplacedVersion], terms: GuardTerms) -> Verdict {
@@ -203,6 +307,26 @@ impl CutGuard {
 impl GuardTerms {
     fn ended(self, made: Index, count: u64) -> EndedVersions {
         EndedVersions { made, last: self.last, at_ms: self.size.now_ms, count }
+    }
+}
+
+fn directory_of(path: &RelPath) -> RelPath {
+    path.split().map(|(above, _)| above).unwrap_or_default()
+}
+
+/// The change that has taken these versions away, up to the entry `last`.
+fn mass_change(
+    service: ServiceKey,
+    ended: Vec<EndedVersions>,
+    kept: &KeptCuts,
+    last: Index,
+) -> MassChange {
+    let series = last_series(ended);
+    MassChange {
+        service,
+        after: fullest_moment(&series, kept, last),
+        files: series.iter().map(|it| it.count).sum(),
+        lacks_room: false,
     }
 }
 
@@ -262,7 +386,7 @@ mod tests {
                 last,
             };
             let change = self.guard.weigh(ServiceKey([0; 8]), changes, terms, &self.kept);
-            self.guard.committed(last, Index::new(self.last + 2));
+            self.guard.committed(last, Index::new(self.last + 2), |_| None);
             if let SnapshotChange::PinCut(pin) = change? {
                 return Some(pin.after.map_or(self.last + 1, Index::get));
             }
@@ -319,9 +443,11 @@ mod tests {
     fn recycled_files_pin_nothing_and_keep_one_moment() {
         let mut service = Service::default();
         for first in (0..9_000).step_by(9) {
-            let created = (first..first + 9).map(path).collect();
+            let source = ArrivalSource::Written(FileContent { size: 1, id: None });
+            let create = |path| Arrival { path, source: source.clone(), overwrites: false };
+            let arrived = (first..first + 9).map(path).map(create).collect();
             assert_eq!(service.cut(&deleting(first..first + 9)), None);
-            assert_eq!(service.cut(&CutChanges { created, ..CutChanges::default() }), None);
+            assert_eq!(service.cut(&CutChanges { arrived, ..CutChanges::default() }), None);
         }
         assert_eq!(service.kept.all().len(), 1);
     }

@@ -96,6 +96,64 @@ fn routine_changes_pin_nothing_and_any_node_approves_the_others() {
     stop(owner);
 }
 
+/// A plugin of 1,500 files in 30 directories. Two thirds of them and a large one differ between the versions.
+fn unpack(directory: &str, version: u32) -> String {
+    format!(
+        "for d in $(seq 30); do mkdir -p {directory}/$d; for f in $(seq 50); do
+             echo $d $f $((f % 3 ? {version} : 0)) >{directory}/$d/$f.php
+         done; done; yes {version} | head -c 90K >{directory}/large.js"
+    )
+}
+
+/// The steps are those of WordPress, from version 6.3 on and before it. Each is a cut of its own.
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn the_update_of_a_large_plugin_pins_nothing_and_its_deletion_does() {
+    let cluster = Cluster::start(3);
+    let owner = serve(&cluster, 0);
+    work(&cluster, 0, &format!("mkdir upgrade backup; {}", unpack("plugins/shop", 1)));
+    let updates: [&[&str]; 4] = [
+        &["mv plugins/shop backup; mv upgrade/shop plugins", "rm -r backup/shop"],
+        &["mv plugins/shop backup", "mv upgrade/shop plugins", "rm -r backup/shop"],
+        &["rm -r plugins/shop", "cp -r upgrade/shop plugins", "rm -r upgrade/shop"],
+        &["rm -r plugins/shop; cp -r upgrade/shop plugins", "rm -r upgrade/shop"],
+    ];
+    for (version, steps) in (2..).zip(updates) {
+        work(&cluster, 0, &unpack("upgrade/shop", version));
+        for step in steps {
+            work(&cluster, 0, step);
+            assert_eq!(pins(&cluster, 0), [""; 0], "version {version}: {step}");
+        }
+    }
+    let before = cluster.status(0).unwrap().applied_index;
+    work(&cluster, 0, "rm -r plugins/shop");
+    cluster.await_that("the pin", |it| !pins(it, 0).is_empty());
+    let pinned = cluster.status(0).unwrap().writers.remove(0).pinned_cuts;
+    assert!(matches!(&pinned[..], [it] if it.index.get() >= before), "{pinned:?}");
+    stop(owner);
+}
+
+/// The new files might have been the next version, so the pin comes late, and without a cut.
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_database_that_is_wiped_and_reinitialised_beside_new_files_is_pinned_also_after_a_move() {
+    let cluster = Cluster::start_with(3, &["--hold-deletes=25,1"]);
+    let first = serve(&cluster, 0);
+    work(&cluster, 0, &fill("db"));
+    let second = serve(&cluster, 1);
+    await_service(&cluster, "node1", &["node2"]);
+    work(&cluster, 0, &fill("sessions"));
+    work(&cluster, 0, "rm -r db");
+    work(&cluster, 0, "mkdir db; for i in $(seq 10 49); do echo empty >db/$i; done");
+    cluster.assert_prints(2, &["service", "move", "app", "node2"], 0, &[]);
+    cluster.await_that("the pin", |it| !pins(it, 2).is_empty());
+    let [id] = &pins(&cluster, 2)[..] else { panic!("{}", cluster.describe()) };
+    let (content, _) = cluster.pickbox(2, &["get", "app/db/49", "--at", &format!("@{id}")]);
+    assert_eq!(content.trim(), "49");
+    stop(first);
+    stop(second);
+}
+
 /// The round that wrote the files of a directory. A cut can fall between their renames.
 fn round_in(directory: &Path) -> u32 {
     let round = |name| fs::read_to_string(directory.join(name)).unwrap()[..2].parse().unwrap();
