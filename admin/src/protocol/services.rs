@@ -65,6 +65,9 @@ fn parse_change(json: &[u8]) -> Result<ServiceChange, Refusal> {
         {
             Err(bad("a part of the service has a control character"))
         }
+        ServiceAction::Attributes(_) => {
+            Err(bad("only the daemon reports the attributes of a service"))
+        }
         _ => Ok(change),
     }
 }

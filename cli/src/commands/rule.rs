@@ -57,8 +57,10 @@ struct ListRules {}
 #[doc = "\n\n"]
 /// writer=HOST lets only that host change a directory. Changes that other hosts make there are set aside.
 #[doc = "\n\n"]
-/// The defaults are conflicts=copy, ignored=keep, order=relaxed, open=default, hold=default, follow=files and
-/// unignore=edit.
+/// attributes=drop accepts that a move drops the extended attributes of a service that are not replicated.
+#[doc = "\n\n"]
+/// The defaults are conflicts=copy, ignored=keep, order=relaxed, open=default, hold=default, follow=files,
+/// unignore=edit and attributes=report.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "set")]
 struct SetRule {

@@ -31,6 +31,12 @@ const MADE_BY_KERNEL: [&[u8]; 5] = [
     b"trusted.SGI_ACL_FILE",
     b"trusted.SGI_ACL_DEFAULT",
 ];
+/// The beginnings of further labels that a host gives its files by its own policy.
+const HOST_LABELS: [&[u8]; 3] = [b"security.SMACK64", b"security.apparmor", b"security.sehash"];
+/// The namespaces of xattr(7). Any other belongs to one file system, such as `btrfs.compression`.
+const NAMESPACES: [&[u8]; 4] = [XATTR_PREFIX, b"security.", b"trusted.", b"system."];
+/// The hints that F2FS keeps for itself.
+const F2FS_HINTS: &[u8] = b"system.advise";
 
 /// What happens to the access lists of the replaced file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,11 +73,14 @@ pub(super) fn is_made_by_kernel(attribute: &[u8]) -> bool {
     attribute == LABEL || MADE_BY_KERNEL.contains(&attribute)
 }
 
-/// Whether an attribute is neither replicated nor inherited, so that a version from another node lacks it.
-fn is_dropped(attribute: &[u8]) -> bool {
-    !attribute.is_empty()
+/// Whether an attribute is neither replicated nor inherited, so that a version from another node lacks it. Those that each
+/// host or file system sets for itself do not count.
+pub(super) fn is_dropped(attribute: &[u8]) -> bool {
+    NAMESPACES.iter().any(|it| attribute.starts_with(it))
         && !is_inherited(attribute, OldLists::Inherit, Xattrs::NONE)
         && !MADE_BY_KERNEL.contains(&attribute)
+        && !HOST_LABELS.iter().any(|it| attribute.starts_with(it))
+        && attribute != F2FS_HINTS
 }
 
 impl Dir {

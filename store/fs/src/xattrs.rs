@@ -3,10 +3,10 @@
 use rustix::io::Errno;
 
 use super::access_list::{ACCESS, DEFAULT, lists_of};
-use super::inherit::is_unsupported;
-use super::{Dir, File, FileHandle, FolderError, Result, Stat};
+use super::inherit::{is_dropped, is_unsupported};
+use super::{Dir, File, FileHandle, Folder, FolderError, Result, Stat};
 use pickbox_types::access_list::Lists;
-use pickbox_types::name::Name;
+use pickbox_types::name::{Name, RelPath};
 use pickbox_types::xattr::{XATTR_PREFIX, Xattr, Xattrs, is_kept};
 
 /// The attributes of a file that matter to the log.
@@ -31,6 +31,32 @@ pub struct UserAttributes {
     /// Whether it has attributes of users that the daemon may not read. They are missing in `kept`,
     /// but not removed. Access lists need no permission, so they are known all the same.
     pub is_denied: bool,
+    /// The full names of the attributes in other namespaces that a version from another node would drop. Only
+    /// `CAP_SYS_ADMIN` sees those in `trusted.*`.
+    pub dropped: Vec<Vec<u8>>,
+}
+
+impl UserAttributes {
+    /// The full names of all attributes that other nodes lack, and do not set by themselves.
+    #[must_use]
+    pub fn unreplicated(&self) -> Vec<Vec<u8>> {
+        [&self.dropped[..], &self.left_out].concat()
+    }
+}
+
+impl Folder {
+    /// Reads the attributes of whatever is at a path, and then its metadata. A symlink is not followed.
+    ///
+    /// # Errors
+    /// `Absent`; `Blocked` for a mount; errors of the disk.
+    pub fn attributes_at(&self, path: &RelPath) -> Result<(UserAttributes, Stat)> {
+        let Some((above, name)) = path.split() else {
+            return Ok((self.root().own_user_attributes()?, self.root().stat_self()?));
+        };
+        let dir = self.dir(&above)?;
+        let both = dir.pin(&name).and_then(|entry| Ok((read(&entry)?, entry.stat()?)));
+        both.map_err(|errno| dir.error(&name, errno))
+    }
 }
 
 impl Dir {
@@ -95,10 +121,11 @@ impl Dir {
 }
 
 impl File {
-    /// Whether it is certain that the file has no attributes of users and no access list.
+    /// Whether it is certain that the file has no attributes of users, no access list, and none that would be dropped.
     #[must_use]
     pub fn is_bare(&self) -> bool {
-        let counts = |name: &[u8]| name.starts_with(XATTR_PREFIX) || name == ACCESS;
+        let counts =
+            |name: &[u8]| name.starts_with(XATTR_PREFIX) || name == ACCESS || is_dropped(name);
         list_open(&self.handle).is_ok_and(|listed| !listed.split(|byte| *byte == 0).any(counts))
     }
 }
@@ -130,7 +157,9 @@ pub(super) fn clear(entry: &FileHandle) -> std::result::Result<(), Errno> {
 /// Reads the attributes of an inode. Takes a single call if there are none.
 fn read(entry: &FileHandle) -> std::result::Result<UserAttributes, Errno> {
     let listed = list(entry)?;
-    let mut found = UserAttributes::default();
+    let dropped = listed.split(|byte| *byte == 0).filter(|name| is_dropped(name));
+    let dropped = dropped.map(<[u8]>::to_vec).collect();
+    let mut found = UserAttributes { dropped, ..UserAttributes::default() };
     if listed.split(|byte| *byte == 0).any(|name| name == ACCESS || name == DEFAULT) {
         (found.lists, found.kept.group) = lists_of(entry)?;
     }

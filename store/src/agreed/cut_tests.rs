@@ -78,11 +78,14 @@ fn level_11_takes_no_rule_that_version_0_6_0_cannot_read() {
     let mut world = world();
     world.change(1, vec![Op::Raise(Level::DEFAULTS)]);
     let pattern = Pattern::of_path(&rel("app")).unwrap();
-    for change in [RuleChange::Set, RuleChange::Restore] {
-        let change = change(pattern.clone(), vec!["defaults=0.6".parse().unwrap()]);
-        assert_eq!(change.level(), Level::UPKEEP);
-        world.change(1, vec![Op::Rule(change)]);
-        assert_eq!(world.index.rules().policy(b"app", true).defaults, ServiceDefaults::Of050);
+    let before = world.index.rules().clone();
+    for assignment in ["defaults=0.6", "attributes=drop"] {
+        for change in [RuleChange::Set, RuleChange::Restore] {
+            let change = change(pattern.clone(), vec![assignment.parse().unwrap()]);
+            assert_eq!(change.level(), Level::UPKEEP);
+            world.change(1, vec![Op::Rule(change)]);
+            assert_eq!(*world.index.rules(), before);
+        }
     }
 }
 

@@ -100,9 +100,19 @@ impl Namespace<'_, '_> {
                     self.rules().all().iter().filter(|it| it.assignment.key() == RuleKey::Writer);
                 let rule = writers.find(|it| it.pattern.path().as_ref() == Some(&change.directory));
                 // A later service in this directory is a new one.
-                let keys = [RuleKey::Writer, RuleKey::Defaults].into_iter();
+                let keys = [RuleKey::Writer, RuleKey::Defaults, RuleKey::Attributes].into_iter();
                 let keys = keys.filter(|key| key.level() <= self.context.level).collect();
                 RuleChange::Unset(rule.ok_or(no_path)?.pattern.clone(), keys)
+            }
+            ServiceAction::Attributes(ref finding) => {
+                let rules = &self.state.rules;
+                self.state.services.report_attributes(
+                    &change.directory,
+                    &node,
+                    finding.as_deref(),
+                    rules,
+                )?;
+                return Ok(Outcome::Service(Ok(())));
             }
             // From here on the tree may mix moments, so a restore must still find the last cut.
             ServiceAction::Report(_, TurnReport::Cuts(CutMode::Off | CutMode::Failed)) => {

@@ -13,7 +13,7 @@
 //! `pending` the work that is pending for them, and `gates` says which halt stops which activity. The other state of a
 //! part is in its `mod.rs`. The steps are methods of [`Engine`], and `pass` has their order.
 //!
-//! `cuts`, `lag` and `mounts` are machines of their own, which do not know it either. Each has one adapter.
+//! `cuts`, `lag`, `local_attributes` and `mounts` are machines of their own, which do not know it either. Each has one adapter.
 
 mod clients;
 mod clock;
@@ -39,6 +39,8 @@ mod keeping;
 mod lag;
 mod lag_adapter;
 mod lifecycle;
+mod local_attributes;
+mod local_attributes_adapter;
 mod mount_adapter;
 mod mounts;
 mod order;

@@ -426,6 +426,7 @@ impl Engine {
         self.outbound_tick()?;
         self.clients_tick()?;
         self.last_changes_tick()?;
+        self.service_attributes_tick()?;
         self.scrub_tick()?;
         self.forgetting_tick()?;
         if std::mem::take(&mut self.lifecycle.index_changed) {
@@ -449,6 +450,7 @@ impl Engine {
             self.outbound_deadline(),
             self.clients_deadline(),
             self.last_changes_deadline(),
+            self.service_attributes_deadline(),
             self.cuts.deadline(self.clock.now_ms),
             self.guard_deadline(),
             self.scrubs.deadline(),

@@ -19,6 +19,7 @@ use crate::engine::inbound::Inbound;
 use crate::engine::keeping::Keeping;
 use crate::engine::lag::Lags;
 use crate::engine::lifecycle::{Lifecycle, StartPhase};
+use crate::engine::local_attributes_adapter::ServiceAttributes;
 use crate::engine::mounts::Mounts;
 use crate::engine::order::Order;
 use crate::engine::outbound::{Contents, Outbound};
@@ -61,6 +62,7 @@ pub struct Engine {
     pub(super) order: Order,
     pub(super) writers: Writers,
     pub(super) lags: Lags,
+    pub(super) service_attributes: ServiceAttributes,
     pub(super) cuts: Cuts,
     pub(super) mounts: Mounts,
     pub(super) bell: Bell,

@@ -33,6 +33,8 @@ const RULES_FORMAT: u16 = 10;
 const SERVICES_FORMAT: u16 = 12;
 /// The first format whose state row has their parts and notices.
 const PARTS_FORMAT: u16 = 13;
+/// The first format whose state row has their reports on attributes.
+const ATTRIBUTES_FORMAT: u16 = 14;
 
 /// The number of records by kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -212,6 +214,9 @@ impl State {
             if self.format >= PARTS_FORMAT {
                 row.extend(encode(&(self.services.details(), &self.alerts))?);
             }
+            if self.format >= ATTRIBUTES_FORMAT {
+                row.extend(encode(&self.services.attributes())?);
+            }
             if self.mirrors_hash.is_some() {
                 row.extend(encode(self.mirrors.as_ref())?);
             }
@@ -247,6 +252,12 @@ impl State {
                 ((details, state.alerts), rest) =
                     postcard::take_from_bytes(rest).map_err(|_| IndexError::Corrupt(WHAT))?;
                 state.services.set_details(details);
+            }
+            if format >= ATTRIBUTES_FORMAT {
+                let attributes;
+                (attributes, rest) =
+                    postcard::take_from_bytes(rest).map_err(|_| IndexError::Corrupt(WHAT))?;
+                state.services.set_attributes(attributes);
             }
             if !rest.is_empty() {
                 state.set_mirrors(decode(rest, WHAT)?)?;

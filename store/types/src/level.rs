@@ -36,7 +36,7 @@ impl Level {
     pub const SERVICES: Self = Self(10);
     /// The rules have the key `defaults`, by which older services keep their behaviour. A content can be named by its tree.
     pub const DEFAULTS: Self = Self(11);
-    /// The rule `defaults` has the value `0.6`.
+    /// The rule `defaults` has the value `0.6`. The log knows the attributes of services that are not replicated.
     pub const UPKEEP: Self = Self(12);
 
     /// The level after this one.

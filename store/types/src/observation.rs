@@ -150,7 +150,7 @@ pub enum Seen {
         content: ContentId,
         /// All bytes.
         data: Vec<u8>,
-        /// Whether it is known to have had no attributes of users and no access list meanwhile.
+        /// Whether it is known to have had no attributes meanwhile, other than the labels of its host.
         is_bare: bool,
     },
     /// A larger file without a writer. Its content must be hashed elsewhere.

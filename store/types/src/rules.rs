@@ -10,7 +10,7 @@ use pickbox_raft::core::ids::Index;
 use serde::{Deserialize, Serialize};
 
 use crate::level::Level;
-use crate::name::RelPath;
+use crate::name::{Name, RelPath};
 use crate::pattern::Pattern;
 use crate::writers::{Unreplicated, Writer};
 
@@ -108,6 +108,16 @@ pub enum ServiceDefaults {
     Of060,
 }
 
+/// The key `attributes`: what follows if files of a service have extended attributes that are not replicated.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UnreplicatedAttributes {
+    /// They are reported.
+    #[default]
+    Report,
+    /// The admin accepts that a move drops them.
+    Drop,
+}
+
 /// The values of all keys for one path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Policy {
@@ -127,6 +137,8 @@ pub struct Policy {
     pub unignore: Unignoring,
     /// The key `defaults`.
     pub defaults: ServiceDefaults,
+    /// The key `attributes`.
+    pub attributes: UnreplicatedAttributes,
 }
 
 /// What a rule is about.
@@ -150,11 +162,13 @@ pub enum RuleKey {
     Writer,
     /// See [`ServiceDefaults`].
     Defaults,
+    /// See [`UnreplicatedAttributes`].
+    Attributes,
 }
 
 impl RuleKey {
     /// All keys.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Conflicts,
         Self::Ignored,
         Self::Order,
@@ -164,6 +178,7 @@ impl RuleKey {
         Self::Unignore,
         Self::Writer,
         Self::Defaults,
+        Self::Attributes,
     ];
 
     /// The key as users write it.
@@ -179,6 +194,7 @@ impl RuleKey {
             Self::Unignore => "unignore",
             Self::Writer => "writer",
             Self::Defaults => "defaults",
+            Self::Attributes => "attributes",
         }
     }
 
@@ -189,6 +205,7 @@ impl RuleKey {
             Self::Conflicts | Self::Ignored | Self::Order | Self::Open => Level::RULES,
             Self::Hold | Self::Follow | Self::Unignore | Self::Writer => Level::UNTRACK,
             Self::Defaults => Level::DEFAULTS,
+            Self::Attributes => Level::UPKEEP,
         }
     }
 
@@ -220,6 +237,9 @@ impl RuleKey {
             ]
             .map(Assignment::Defaults)
             .into(),
+            Self::Attributes => [UnreplicatedAttributes::Report, UnreplicatedAttributes::Drop]
+                .map(Assignment::Attributes)
+                .into(),
         }
     }
 }
@@ -255,6 +275,8 @@ pub enum Assignment {
     Writer(Writer),
     /// A value of `defaults`.
     Defaults(ServiceDefaults),
+    /// A value of `attributes`.
+    Attributes(UnreplicatedAttributes),
 }
 
 impl Assignment {
@@ -271,6 +293,7 @@ impl Assignment {
             Self::Unignore(_) => RuleKey::Unignore,
             Self::Writer(_) => RuleKey::Writer,
             Self::Defaults(_) => RuleKey::Defaults,
+            Self::Attributes(_) => RuleKey::Attributes,
         }
     }
 
@@ -306,6 +329,8 @@ impl Assignment {
             Self::Defaults(ServiceDefaults::Of040) => "0.4",
             Self::Defaults(ServiceDefaults::Of050) => "0.5",
             Self::Defaults(ServiceDefaults::Of060) => "0.6",
+            Self::Attributes(UnreplicatedAttributes::Report) => "report",
+            Self::Attributes(UnreplicatedAttributes::Drop) => "drop",
         }
     }
 }
@@ -511,6 +536,33 @@ impl RuleSet {
             && matches!(defaults, ServiceDefaults::Current | ServiceDefaults::Of060)
     }
 
+    /// Whether the admin accepts that any file of the service in this directory loses its attributes.
+    #[must_use]
+    pub fn drops_all_attributes(&self, directory: &RelPath) -> bool {
+        let names: Vec<_> = directory.names().collect();
+        let names: Vec<_> = names.iter().map(Name::as_bytes).collect();
+        let may_decide = |rule: &&Rule| match rule.assignment {
+            Assignment::Attributes(UnreplicatedAttributes::Drop) => {
+                rule.pattern.covers(&names, true)
+            }
+            // A later exception may be about a part of the service.
+            Assignment::Attributes(UnreplicatedAttributes::Report) => {
+                rule.pattern.path().is_none_or(|it| it.overlaps(directory))
+            }
+            _ => false,
+        };
+        let last = self.0.iter().rfind(may_decide);
+        last.is_some_and(|it| it.assignment == Assignment::Attributes(UnreplicatedAttributes::Drop))
+    }
+
+    /// Whether attributes that a move would drop can be a problem of the service in this directory.
+    #[must_use]
+    pub fn reports_attributes(&self, directory: &RelPath, level: Level) -> bool {
+        level >= Level::UPKEEP
+            && self.policy(directory.as_bytes(), true).defaults == ServiceDefaults::Current
+            && !self.drops_all_attributes(directory)
+    }
+
     fn remove(&mut self, pattern: &Pattern, keys: &[RuleKey]) {
         self.0.retain(|rule| {
             rule.pattern.as_str() != pattern.as_str() || !keys.contains(&rule.assignment.key())
@@ -545,6 +597,7 @@ impl RuleSet {
                 Assignment::Follow(value) => policy.follow = value,
                 Assignment::Unignore(value) => policy.unignore = value,
                 Assignment::Defaults(value) => policy.defaults = value,
+                Assignment::Attributes(value) => policy.attributes = value,
                 // It comes later, so no rule `order` can undo this.
                 Assignment::Writer(_) => policy.order = SendOrder::Strict,
             }

@@ -3,6 +3,7 @@
 //! The lock and the rule `writer` keep a service safe without these records. The records tell the standbys whose turn it
 //! is, carry the admin's orders to the supervisors, and let the status say how a service has fared.
 
+mod attributes;
 mod change;
 mod parts;
 mod record;
@@ -21,6 +22,9 @@ use crate::name::RelPath;
 use crate::rules::RuleSet;
 use crate::turnover::HostFate;
 
+pub use self::attributes::{
+    ATTRIBUTE_NAMES_MAX, AttributeFinding, AttributeReport, AttributeReports, accepting_command,
+};
 pub use self::change::{ServiceAction, ServiceChange, ServiceRefusal, TurnReport};
 pub use self::parts::{
     Ailment, HostCondition, ListedService, NOTICE_BYTES_MAX, Notice, ServiceDetails, ServiceParts,
@@ -74,6 +78,58 @@ impl Services {
         self.1 = details;
     }
 
+    /// The reports on attributes of the services that have any, by directory.
+    #[must_use]
+    pub fn attributes(&self) -> BTreeMap<&RelPath, &AttributeReports> {
+        let all = self.1.iter().map(|(directory, it)| (directory, &it.attributes));
+        all.filter(|(_, it)| **it != AttributeReports::default()).collect()
+    }
+
+    /// Completes details that were decoded.
+    pub fn set_attributes(&mut self, all: BTreeMap<RelPath, AttributeReports>) {
+        for (directory, reports) in all {
+            self.1.entry(directory).or_default().attributes = reports;
+        }
+    }
+
+    /// Takes up what a host has found in the directory of a service.
+    ///
+    /// # Errors
+    /// If the service does not exist, or the finding does not fit. Nothing is changed then.
+    pub fn report_attributes(
+        &mut self,
+        directory: &RelPath,
+        node: &str,
+        finding: Option<&AttributeFinding>,
+        rules: &RuleSet,
+    ) -> Result<(), ServiceRefusal> {
+        let writer = rules.writers().find(|(path, _)| path == directory);
+        let (_, writer) =
+            writer.filter(|_| self.at(directory).is_some()).ok_or(ServiceRefusal::NoSuchService)?;
+        let mut grown = self.clone();
+        grown.1.entry(directory.clone()).or_default().attributes.report(
+            node,
+            finding,
+            &writer.node,
+        );
+        grown.attributes_follow(rules);
+        grown.drop_outdated();
+        grown.fits().then(|| *self = grown).ok_or(ServiceRefusal::TooMany)
+    }
+
+    /// A service that gets another writer has lost the attributes of the former one, unless the rules accept that.
+    fn attributes_follow(&mut self, rules: &RuleSet) {
+        for (directory, writer) in rules.writers() {
+            let Some(details) = self.1.get_mut(&directory) else { continue };
+            // There are no reports below that level.
+            if rules.reports_attributes(&directory, Level::UPKEEP) {
+                details.attributes.leave(|node| node != writer.node);
+            } else {
+                details.attributes = AttributeReports::default();
+            }
+        }
+    }
+
     /// All records, with their details.
     #[must_use]
     pub fn listed(&self) -> Vec<ListedService> {
@@ -115,8 +171,9 @@ impl Services {
     /// Whether the records are within their limit.
     #[must_use]
     pub fn fits(&self) -> bool {
-        // No details must take no room, or this would differ from version 0.5.0. Their count is one byte.
-        postcard::to_allocvec(&(self, &self.1)).is_ok_and(|it| it.len() <= SERVICES_BYTES_MAX + 1)
+        // No details and no reports must take no room, or this would differ from former versions. Each count is one byte.
+        postcard::to_allocvec(&(self, &self.1, self.attributes()))
+            .is_ok_and(|it| it.len() <= SERVICES_BYTES_MAX + 2)
     }
 
     /// Takes up changed rules: a claim begins a turn, and a service ends with its rule.
@@ -131,6 +188,7 @@ impl Services {
             let writer = writers.iter().find(|(path, _)| *path == record.directory);
             record.follow_writer(writer.map(|(_, writer)| *writer), wall_ms)
         });
+        self.attributes_follow(rules);
         self.trim();
     }
 
@@ -193,6 +251,7 @@ impl Services {
         for details in self.1.values_mut() {
             details.notices.retain(|node, _| matches!(fate(node), HostFate::Stays));
             details.conditions.retain(|node, _| matches!(fate(node), HostFate::Stays));
+            details.attributes.leave(|node| fate(node) != HostFate::Stays);
         }
         self.trim();
     }
@@ -222,8 +281,11 @@ impl Services {
         let record = record.ok_or(ServiceRefusal::NoSuchService)?;
         record.apply(action, entry)?;
         record.name = record.name.take().or_else(|| name.cloned());
-        if action.level() > Level::SERVICES {
+        if action.level() == Level::DEFAULTS {
             self.change_details(change, entry.node)?;
+        }
+        if let (ServiceAction::Start, Some(details)) = (action, self.1.get_mut(directory)) {
+            details.attributes.dropped = None;
         }
         self.trim();
         Ok(())
@@ -284,13 +346,14 @@ impl Services {
         Ok(())
     }
 
-    /// Drops the records that no host needs any more. If room is short, notices and past turns go first, and then the
+    /// Drops the records that no host needs any more. If room is short, notices, reports and past turns go first, and then the
     /// newest records.
     fn trim(&mut self) {
         self.drop_outdated();
         if !self.fits() {
             self.1.values_mut().for_each(|it| it.notices.clear());
             self.1.values_mut().for_each(|it| it.turns.clear());
+            self.1.values_mut().for_each(|it| it.attributes = AttributeReports::default());
             self.drop_outdated();
             for record in &mut self.0 {
                 record.cut_runs.clear();

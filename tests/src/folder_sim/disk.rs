@@ -9,6 +9,7 @@ use pickbox_store::folder::simulated::FileSystem;
 use pickbox_store::hasher::Hasher;
 use pickbox_store::record::Body;
 
+use super::services::attributes::UNREPLICATED;
 use super::services::replicated_bytes;
 use crate::attributes::in_words;
 
@@ -59,10 +60,11 @@ pub(super) fn hash(bytes: &[u8]) -> ContentId {
     })
 }
 
-/// What users attached to something.
+/// What users attached to something, as far as it is replicated.
 fn attached(fs: &FileSystem, path: &str) -> String {
     let all = fs.attributes(path).unwrap_or_default();
     all.iter()
+        .filter(|(name, _)| name != UNREPLICATED)
         .map(|(name, value)| format!(" {}", in_words(name, value)))
         .collect::<Vec<_>>()
         .concat()

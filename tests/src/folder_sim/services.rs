@@ -5,6 +5,7 @@
 //! excuse. After each episode the service runs again, and at the end all nodes have the same record of it. Most seeds have `cuts`.
 
 mod ailments;
+pub(super) mod attributes;
 mod client;
 mod cuts;
 mod driver;
@@ -47,7 +48,7 @@ const RAISE: &str = "service: a raise of the level";
 pub(super) fn kinds() -> impl Iterator<Item = &'static str> {
     let incidents =
         HINDRANCES.into_iter().chain(INTERRUPTIONS).chain(ailments::AILMENTS).map(|(kind, _)| kind);
-    incidents.chain([RAISE]).chain(ledger::KINDS).chain(cuts::kinds())
+    incidents.chain([RAISE, attributes::KIND]).chain(ledger::KINDS).chain(cuts::kinds())
 }
 
 fn directory() -> RelPath {
@@ -84,6 +85,7 @@ impl World {
             {
                 site.raise_level()?;
             }
+            site.draw_attribute();
             site.episode()?;
             site.try_cuts()?;
         }
@@ -99,6 +101,7 @@ impl World {
         }
         self.come_to_rest()?;
         self.check_service_records()?;
+        self.check_service_attributes()?;
         self.check_rest()
     }
 

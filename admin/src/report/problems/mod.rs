@@ -3,6 +3,7 @@
 //! Each problem has a [`ProblemId`] that stays the same for as long as its cause lasts, whatever its message says and
 //! whichever node is asked.
 
+mod attributes;
 mod cuts;
 mod hooks;
 mod members;

@@ -11,6 +11,7 @@ use pickbox_types::services::{
 use pickbox_types::terminal::shell_word;
 use pickbox_types::writers::WriterStatus;
 
+use super::attributes::of_attributes;
 use super::{Problem, ProblemKind};
 use crate::report::node_report::{NodeReport, Reached};
 use crate::report::service_words::{addresses_words, trouble_words, turn_words};
@@ -45,7 +46,7 @@ pub(in crate::report) fn of_service(report: &StatusReport, status: &WriterStatus
         .collect()
 }
 
-/// The problems that the supervisors have found. `me` is the node that reports them.
+/// The problems that the supervisors and the writers have found. `me` is the node that reports them.
 ///
 /// A service that fails on its writer gets the state `failing`, which its record does not show.
 pub fn of_supervisors(
@@ -54,11 +55,12 @@ pub fn of_supervisors(
     writers: &mut [WriterStatus],
 ) -> Vec<Problem> {
     let mut all = Vec::new();
-    for (directory, details) in services {
-        let directory = directory.to_string();
+    for (path, details) in services {
+        let directory = path.to_string();
         let mut found = of_notices(me, &directory, details);
         if let Some(status) = writers.iter_mut().find(|it| it.directory == directory) {
             found.extend(of_addresses(status, details));
+            found.extend(of_attributes(path, &status.label(), &details.attributes));
             let runs = matches!(status.state, Some(ServiceState::Starting | ServiceState::Running));
             if runs && details.ailment().is_some_and(|(_, it)| it.is_failure) {
                 status.state = Some(ServiceState::Failing);

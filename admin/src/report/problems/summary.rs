@@ -96,6 +96,11 @@ impl StatusReport {
             _ if problem.kind == Kind::HookFailed && problem.hook.is_none() => {
                 ("A hook failed", "See which on {host}", There("pickbox hook list"))
             }
+            _ if problem.kind == Kind::LongAcl && problem.directory.is_some() => (
+                "Service {service} has attributes that are not replicated",
+                "See which, then remove them or accept their loss",
+                Here("pickbox status"),
+            ),
             // Only the writer's daemon knows this cause, and its alarms have no directory.
             _ if problem.kind == Kind::ServiceOpenFile && problem.directory.is_none() => (
                 "Cuts override the rule open=skip",

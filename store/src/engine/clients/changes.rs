@@ -33,6 +33,7 @@ impl Engine {
         touched: &[Touched],
     ) {
         self.note_service_changes(touched);
+        self.note_changes_for_attributes(touched);
         self.clients.changes.note(index, by, touched);
         self.clients.hooks.note_entry(index, &self.clients.changes);
         self.clients.changes.shrink();

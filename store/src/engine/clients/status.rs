@@ -146,6 +146,7 @@ impl Engine {
             .chain(self.appender_notices()?)
             .chain(self.database_notices())
             .chain(self.roster_notice())
+            .chain(self.attribute_notices())
             .collect())
     }
 

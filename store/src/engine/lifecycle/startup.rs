@@ -143,6 +143,8 @@ impl Engine {
             databases: Databases::default(),
             writers: crate::engine::writers::Writers::default(),
             lags: crate::engine::lag::Lags::default(),
+            service_attributes: crate::engine::local_attributes_adapter::ServiceAttributes::default(
+            ),
             cuts: Cuts::default(),
             mounts,
             bell: Bell::default(),

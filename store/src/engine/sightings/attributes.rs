@@ -32,6 +32,8 @@ pub(in crate::engine) struct ReadAttributes {
     pub(in crate::engine) is_denied: bool,
     /// The full names of attributes that do not fit into the log.
     left_out: Vec<Vec<u8>>,
+    /// Those of all attributes that other nodes lack.
+    unreplicated: Vec<Vec<u8>>,
 }
 
 /// The attributes of an inode as the disk has them.
@@ -106,6 +108,11 @@ impl Engine {
         known: Option<&Seen>,
     ) -> Result<ReadAttributes, AttributesUnknown> {
         if stat.kind == Kind::Symlink {
+            if self.service_attributes.is_searching()
+                && let Ok(dir) = self.dir(parent)
+            {
+                self.note_symlink_attributes((&dir, name), stat);
+            }
             return Ok(ReadAttributes::default());
         }
         let dir = self.dir(parent)?;
@@ -121,10 +128,13 @@ impl Engine {
         known: Option<&Seen>,
     ) -> Result<ReadAttributes, AttributesUnknown> {
         if stat.kind == Kind::Symlink {
+            self.note_symlink_attributes((dir, name), stat);
             return Ok(ReadAttributes::default());
         }
         let (found, now) = dir.user_attributes(name, stat)?;
-        self.interpret_attributes(dir, RawAttributes { found, now }, stat, known)
+        let read = self.interpret_attributes(dir, RawAttributes { found, now }, stat, known)?;
+        self.note_service_attributes((dir, name), stat.kind, &read.unreplicated);
+        Ok(read)
     }
 
     /// What the attributes on the disk mean for the log.
@@ -149,6 +159,7 @@ impl Engine {
         }
         let known = own.or(known);
         let found = self.with_lists(found);
+        let unreplicated = found.unreplicated();
         let group = self.group_rights((dir, stat), known, found.kept.group);
         let attached = ReplicatedAttributes { group, ..found.kept };
         let is_known = self.sightings.early_reads.confirm(stat, &attached)
@@ -162,7 +173,12 @@ impl Engine {
         } else {
             self.with_inherited(attached, dir)
         };
-        Ok(ReadAttributes { attached, is_denied: found.is_denied, left_out: found.left_out })
+        Ok(ReadAttributes {
+            attached,
+            is_denied: found.is_denied,
+            left_out: found.left_out,
+            unreplicated,
+        })
     }
 
     /// As [`Self::read_attributes_or_retry`], for something that the watcher has seen. Its word is taken for a new file

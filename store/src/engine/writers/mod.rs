@@ -114,6 +114,7 @@ impl Engine {
             self.checkpoint_within(0);
         }
         self.follow_lags(&own);
+        self.follow_service_attributes();
         self.writers.own = own;
         if fences == self.writers.fences {
             return self.step_cuts(CutEvent::ServicesChanged);

@@ -2,7 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{HostCondition, HostTrouble, MoveFailure, Notice, ServiceParts, TurnEnd};
+use super::{
+    AttributeFinding, HostCondition, HostTrouble, MoveFailure, Notice, ServiceParts, TurnEnd,
+};
 use crate::cuts::CutMode;
 use crate::files::Index;
 use crate::level::Level;
@@ -27,7 +29,7 @@ pub enum ServiceAction {
     Add(String),
     /// The data that this host has brought is complete, so the service may start.
     Added,
-    /// Run it. This also cancels a move, and clears the troubles of its hosts.
+    /// Run it. This also cancels a move, and clears the troubles of its hosts and the report of dropped attributes.
     Start,
     /// Run it nowhere.
     Stop,
@@ -60,16 +62,18 @@ pub enum ServiceAction {
     Notice(Option<Notice>),
     /// The condition on this host.
     Condition(Box<HostCondition>),
+    /// The attributes that only the disk of this host has, if there are any.
+    Attributes(Option<Box<AttributeFinding>>),
 }
 
 impl ServiceAction {
     /// The lowest level that knows it.
     #[must_use]
     pub fn level(&self) -> Level {
-        if matches!(self, Self::Define(_) | Self::Notice(_) | Self::Condition(_)) {
-            Level::DEFAULTS
-        } else {
-            Level::SERVICES
+        match self {
+            Self::Attributes(_) => Level::UPKEEP,
+            Self::Define(_) | Self::Notice(_) | Self::Condition(_) => Level::DEFAULTS,
+            _ => Level::SERVICES,
         }
     }
 }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::ServiceRecord;
+use super::{AttributeReports, ServiceRecord};
 use crate::files::Index;
 
 /// The longest text of a notice.
@@ -126,6 +126,9 @@ pub struct ServiceDetails {
     /// More about some of the recorded turns.
     #[serde(rename = "turn_details")]
     pub turns: Vec<TurnDetails>,
+    /// The attributes that are not replicated. Level 11 has no place for them, so the state row has them apart.
+    #[serde(skip)]
+    pub attributes: AttributeReports,
 }
 
 impl ServiceDetails {

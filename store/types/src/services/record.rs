@@ -489,7 +489,10 @@ impl ServiceRecord {
             }
             // These change its details.
             (
-                ServiceAction::Define(_) | ServiceAction::Notice(_) | ServiceAction::Condition(_),
+                ServiceAction::Define(_)
+                | ServiceAction::Notice(_)
+                | ServiceAction::Condition(_)
+                | ServiceAction::Attributes(_),
                 _,
             ) => {}
             (ServiceAction::Leave, _) => self.forget_host(entry.node),

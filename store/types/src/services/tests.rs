@@ -239,3 +239,50 @@ fn a_notice_lasts_while_its_host_keeps_its_role_and_the_records_are_stored_as_be
         ServiceParts { data: ["a".repeat(SERVICES_BYTES_MAX)].into(), ..ServiceParts::default() };
     assert_eq!(log.act("a", ServiceAction::Define(Box::new(large))), Err(ServiceRefusal::TooMany));
 }
+
+#[test]
+fn attributes_that_a_service_has_left_behind_are_reported_until_the_admin_ends_that() {
+    let rules = |writer: &str, more: &[(&str, &str)]| {
+        let writer = Assignment::Writer(Writer { node: writer.into(), lock: Some(Index::new(2)) });
+        let more = more.iter().map(|(pattern, it)| (*pattern, it.parse().unwrap()));
+        let rule =
+            |(pattern, assignment)| Rule { pattern: Pattern::parse(pattern).unwrap(), assignment };
+        RuleSet::from([("/app", writer)].into_iter().chain(more).map(rule).collect::<Vec<_>>())
+    };
+    let nodes = |log: &Log| {
+        let reports = log.services.attributes().remove(&path()).cloned().unwrap_or_default();
+        [reports.present, reports.dropped].map(|it| it.map(|it| it.node).unwrap_or_default())
+    };
+    let finding = AttributeFinding::new([&b"security.NTACL"[..]], &path());
+    let report = |log: &mut Log, node, is_found: bool, writer| {
+        let finding = is_found.then_some(&finding);
+        log.services.report_attributes(&path(), node, finding, &rules(writer, &[])).unwrap();
+    };
+    let mut log = Log::default();
+    log.claim("a");
+    report(&mut log, "a", true, "a");
+    assert_eq!(nodes(&log), ["a", ""]);
+    report(&mut log, "a", false, "a");
+    assert_eq!(nodes(&log), ["", ""]);
+    report(&mut log, "a", true, "a");
+    for writer in ["b", "a"] {
+        log.claim(writer);
+        report(&mut log, "a", false, writer);
+        assert_eq!(nodes(&log), ["", "a"]);
+    }
+    log.act("c", ServiceAction::Start).unwrap();
+    assert_eq!(nodes(&log), ["", ""]);
+    report(&mut log, "a", true, "a");
+    log.services.follow_members(|_| HostFate::Replaced);
+    assert_eq!(nodes(&log), ["", "a"]);
+    let exception = [("*", "attributes=drop"), ("/app/share", "attributes=report")];
+    for partial in [&exception[..], &[("/app/cache", "attributes=drop")]] {
+        log.services.follow_rules(&rules("a", partial), 0);
+        assert_eq!(nodes(&log), ["", "a"]);
+    }
+    log.services.follow_rules(&rules("a", &[("/app", "attributes=drop")]), 0);
+    assert_eq!(nodes(&log), ["", ""]);
+    // The report of a former writer can come late.
+    report(&mut log, "b", true, "a");
+    assert_eq!(nodes(&log), ["", "b"]);
+}

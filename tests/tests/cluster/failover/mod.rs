@@ -3,6 +3,7 @@
 mod addresses;
 mod ailing;
 mod alerts;
+mod attributes;
 mod cuts;
 mod jobs;
 mod late_writes;

@@ -15,7 +15,9 @@ use pickbox_setup::for_services::check_data_directory;
 use pickbox_store::agreed::level::Level;
 use pickbox_store::ignored::is_own;
 use pickbox_store::node_status::DiskSpace;
-use pickbox_store::services::{ServiceOrder, ServiceRecord};
+use pickbox_store::services::{
+    ATTRIBUTE_NAMES_MAX, ServiceOrder, ServiceRecord, accepting_command,
+};
 use pickbox_supervisor::Member;
 use pickbox_supervisor::engines::Container;
 
@@ -280,6 +282,7 @@ impl Addition {
             .iter()
             .map(|(what, example)| format!("{what} (such as {}).", example.display()))
             .collect();
+        warnings.extend(self.attribute_warning(survey));
         let former = self.node.place_of(&usual_directory(name));
         let has_former = is_copied && self.role == Role::First && has_entries(&former);
         let is_usable = point.exists() || is_copied && self.checked.creates(point);
@@ -309,6 +312,28 @@ impl Addition {
             ));
         }
         Ok(warnings)
+    }
+
+    fn attribute_warning(&self, survey: &Survey) -> Option<String> {
+        let named = survey.attributes.iter().take(ATTRIBUTE_NAMES_MAX).map(|(name, example)| {
+            format!("{} (such as on {})", name.escape_ascii(), shell_path(example))
+        });
+        let mut list = named.reduce(|list, next| format!("{list}, {next}"))?;
+        if survey.attributes.len() > ATTRIBUTE_NAMES_MAX {
+            list += ", and others";
+        }
+        let mut text = format!(
+            "these extended attributes are not replicated, so a move or takeover drops them: {list}. Remove them and \
+             keep the service from setting them"
+        );
+        if self.level().is_none_or(|it| it >= Level::UPKEEP) {
+            let flag = format!("--folder {}", shell_path(&self.note.folder));
+            text += &format!(
+                ", or accept their loss with `{} {flag}`",
+                accepting_command(&self.note.directory)
+            );
+        }
+        Some(text + ".")
     }
 
     /// Every member stores the data, whether it runs the service or not.

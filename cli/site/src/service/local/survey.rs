@@ -11,6 +11,7 @@ use std::sync::Arc;
 use pickbox_client::physical;
 use pickbox_host::exit::CliError;
 use pickbox_host::files::Directory;
+use pickbox_store::folder::Folder;
 use pickbox_store::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE, Ignored, RuleRef, Rules};
 use pickbox_store::name::{Name, RelPath};
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
@@ -32,6 +33,8 @@ pub(crate) struct Survey {
     pub(crate) ignored: Option<(PathBuf, RuleRef)>,
     /// Each way in which a standby's copy would differ, with an example.
     pub(crate) differences: BTreeMap<&'static str, PathBuf>,
+    /// The extended attributes that a standby's copy would lack, each with an example.
+    pub(crate) attributes: BTreeMap<Vec<u8>, PathBuf>,
 }
 
 impl Survey {
@@ -44,6 +47,8 @@ impl Survey {
         for (path, place) in above.zip(place.ancestors()).skip(1) {
             add_rules(&mut rules, &path, place);
         }
+        // It does not exist if the unit creates it.
+        let data = Folder::open(top).ok();
         let mut waiting = vec![(top.to_owned(), directory.clone())];
         while let Some((place, path)) = waiting.pop() {
             let Some(found) = unless_gone(place.symlink_metadata(), &place)? else { continue };
@@ -51,9 +56,14 @@ impl Survey {
             match rules.by(&path, found.is_dir()) {
                 Some(rule) if rule.file.is_within(&directory) => {}
                 Some(rule) => _ = survey.ignored.get_or_insert((place.clone(), rule)),
-                None => survey
-                    .differences
-                    .extend(difference(&found, &place, top).map(|it| (it, place.clone()))),
+                None => {
+                    let difference = difference(&found, &place, top);
+                    survey.differences.extend(difference.map(|it| (it, place.clone())));
+                    let within = path.rebased(&directory, &RelPath::root());
+                    for name in unreplicated_attributes(data.as_ref(), within.as_ref()) {
+                        survey.attributes.entry(name).or_insert_with(|| place.clone());
+                    }
+                }
             }
             if place != top && is_mount_point(&place) {
                 survey.mount = Some(place);
@@ -68,6 +78,12 @@ impl Survey {
         }
         Ok(survey)
     }
+}
+
+/// The names of an entry's attributes that other hosts would lack. One that cannot be read fails the copy later.
+fn unreplicated_attributes(data: Option<&Folder>, path: Option<&RelPath>) -> Vec<Vec<u8>> {
+    let read = data.zip(path).and_then(|(data, path)| data.attributes_at(path).ok());
+    read.map(|(found, _)| found.unreplicated()).unwrap_or_default()
 }
 
 pub(crate) fn is_mount_point(path: &Path) -> bool {
@@ -103,5 +119,43 @@ fn difference(found: &Metadata, place: &Path, top: &Path) -> Option<&'static str
         Some("files lose their set-user-ID and set-group-ID bits on the other hosts")
     } else {
         (found.nlink() > 1).then_some("hard links become separate files on the other hosts")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::fs::{XattrFlags, lsetxattr};
+
+    use super::*;
+
+    #[test]
+    fn attributes_that_a_move_would_drop_are_found_unless_they_are_labels_or_ignored() {
+        let root = tempfile::tempdir().unwrap();
+        let top = root.path().join("data");
+        fs::create_dir_all(top.join("share")).unwrap();
+        fs::write(top.join(IGNORE_FILE), "local\n").unwrap();
+        for file in ["share/payroll", "local"] {
+            fs::write(top.join(file), "").unwrap();
+        }
+        let attributes = [
+            ("", "trusted.top"),
+            ("share/payroll", "security.NTACL"),
+            ("share/payroll", "user.DOSATTRIB"),
+            ("share", "security.SMACK64EXEC"),
+            ("local", "security.ignored"),
+        ];
+        for (path, name) in attributes {
+            if lsetxattr(top.join(path), name, b"x", XattrFlags::empty()).is_err() {
+                println!("skipped: only root may set security.* attributes");
+                return;
+            }
+        }
+        let folder = root.path().join("folder");
+        let survey = Survey::of(&top, &folder, &folder.join("services/smbd")).unwrap();
+        let expected = [
+            (b"security.NTACL".to_vec(), top.join("share/payroll")),
+            (b"trusted.top".to_vec(), top),
+        ];
+        assert_eq!(survey.attributes, expected.into());
     }
 }

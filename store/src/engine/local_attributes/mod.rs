@@ -1,0 +1,268 @@
+//! Finds the extended attributes of this host's services that are not replicated, and that a move would drop.
+//!
+//! [`LocalAttributes`] does not know the engine. It is told of each such attribute that the engine reads anyway, so a
+//! change costs nothing further. The files that have not changed are found by one walk in the background, when this run
+//! becomes the writer of a service. It keeps only some examples, and checks the first ones after changes.
+//! `local_attributes_adapter` connects it.
+
+mod examples;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use self::examples::Examples;
+use crate::engine::fatal::Fatal;
+use crate::name::{Name, RelPath};
+use crate::services::AttributeFinding;
+
+/// A walk ends its step for one tick when it has looked at so many entries.
+const LOOKS_PER_TICK: usize = 256;
+/// The shortest time between two checks of the examples, and between two reports.
+const REVIEW_MS: u64 = 1_000;
+/// A walk for further examples waits so many times as long as the last walk took.
+const WALK_PAUSE_FACTOR: u64 = 10;
+/// With more renamed directories than this to walk, the whole service is walked instead.
+const MOVED_MAX: usize = 1_024;
+
+/// What a look at a path has found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Look {
+    /// The names of its attributes that count. There are none if it is gone, ignored, or covered by `attributes=drop`.
+    Known(Vec<Vec<u8>>),
+    /// It cannot be read, or has left its path and the log does not know where to.
+    Unknown,
+}
+
+/// An entry of a directory.
+#[derive(Debug)]
+pub(super) struct Child {
+    pub(super) name: Name,
+    pub(super) is_directory: bool,
+}
+
+/// All that the search knows of the host.
+pub(super) trait AttributeView {
+    /// The next page of the known entries of a directory, in the order of their names. It is empty at the end.
+    fn children(&self, directory: &RelPath, after: Option<&Name>) -> Result<Vec<Child>, Fatal>;
+    fn look_at(&mut self, path: &RelPath) -> Result<Look, Fatal>;
+}
+
+/// A directory that a walk has not finished.
+#[derive(Debug)]
+struct Unwalked {
+    path: RelPath,
+    /// The last entry that was looked at. Without one, the directory itself comes first.
+    after: Option<Name>,
+}
+
+/// The search in one service.
+#[derive(Debug)]
+struct Search {
+    directory: RelPath,
+    /// Whether this host is still its writer. Afterwards the examples stay as they are, since they are what was dropped.
+    is_writer: bool,
+    examples: Examples,
+    unwalked: Vec<Unwalked>,
+    /// The ticks for which the last walk of the whole service has run, and the time of the last one.
+    walk_ticks: u64,
+    walked_ms: u64,
+    /// Whether anything has changed since the examples were checked.
+    is_changed: bool,
+    review_ms: u64,
+    /// The last finding of this turn that the log is known to have got.
+    reported: Option<AttributeFinding>,
+}
+
+impl Search {
+    fn new(directory: RelPath) -> Self {
+        let mut search = Self {
+            directory,
+            is_writer: true,
+            examples: Examples::default(),
+            unwalked: Vec::new(),
+            walk_ticks: 0,
+            walked_ms: 0,
+            is_changed: false,
+            review_ms: 0,
+            reported: None,
+        };
+        search.walk_all();
+        search
+    }
+
+    fn walk_all(&mut self) {
+        self.unwalked = vec![Unwalked { path: self.directory.clone(), after: None }];
+        self.walk_ticks = 0;
+        self.examples.begin_walk();
+    }
+
+    fn note(&mut self, path: &RelPath, view: &mut impl AttributeView) -> Result<(), Fatal> {
+        if let Look::Known(names) = view.look_at(path)? {
+            names.iter().for_each(|name| self.examples.insert(name, path));
+        }
+        Ok(())
+    }
+
+    fn walk(&mut self, view: &mut impl AttributeView) -> Result<(), Fatal> {
+        let mut looks = 0;
+        while looks < LOOKS_PER_TICK
+            && let Some(Unwalked { path, after }) = self.unwalked.pop()
+        {
+            if after.is_none() {
+                self.note(&path, view)?;
+            }
+            let children = view.children(&path, after.as_ref())?;
+            looks += 1 + children.len();
+            if let Some(last) = children.last() {
+                self.unwalked.push(Unwalked { path: path.clone(), after: Some(last.name.clone()) });
+            }
+            for Child { name, is_directory } in children {
+                if is_directory {
+                    self.unwalked.push(Unwalked { path: path.join(&name), after: None });
+                } else {
+                    self.note(&path.join(&name), view)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// When a walk has to find the files for which there was no room among the examples.
+    fn next_walk_ms(&self) -> Option<u64> {
+        let pause_ms = WALK_PAUSE_FACTOR * self.walk_ticks * crate::engine::clock::TICK_MS;
+        (self.is_writer && self.examples.are_exhausted()).then_some(self.walked_ms + pause_ms)
+    }
+
+    fn next_review_ms(&self) -> Option<u64> {
+        (self.is_writer && self.is_changed && !self.examples.is_empty()).then_some(self.review_ms)
+    }
+
+    fn tick(&mut self, view: &mut impl AttributeView, now_ms: u64) -> Result<(), Fatal> {
+        if self.next_review_ms().is_some_and(|due_ms| due_ms <= now_ms) {
+            self.is_changed = false;
+            self.review_ms = now_ms + REVIEW_MS;
+            self.examples.review(|path| view.look_at(path))?;
+        }
+        if self.unwalked.is_empty() && self.next_walk_ms().is_some_and(|due_ms| due_ms <= now_ms) {
+            self.walk_all();
+        }
+        if !self.unwalked.is_empty() {
+            self.walk(view)?;
+            self.walk_ticks += 1;
+            self.walked_ms = now_ms;
+        }
+        Ok(())
+    }
+
+    /// Whether the log should get the finding. `logged` is what it has as the writer's.
+    fn has_news(&self, logged: Option<&AttributeFinding>) -> bool {
+        let finding = self.examples.finding();
+        let is_complete = self.unwalked.is_empty() && !self.examples.are_exhausted();
+        match finding {
+            // The admin may have cleared what was reported, so a former writer adds only what the log never had.
+            _ if !self.is_writer => {
+                finding.is_some_and(|it| it.goes_beyond(self.reported.as_ref()))
+            }
+            _ if is_complete => finding.as_ref() != logged,
+            // After a restart, the log knows more than a walk that has just begun.
+            _ => finding.is_some_and(|it| it.goes_beyond(logged)),
+        }
+    }
+}
+
+/// The searches in the services whose writer this run is, or has been.
+#[derive(Debug, Default)]
+pub(super) struct LocalAttributes(BTreeMap<RelPath, Search>);
+
+impl LocalAttributes {
+    /// Takes up the services whose writer this host is now. One that it has left is forgotten unless `stays` holds.
+    pub(super) fn follow(&mut self, own: &[RelPath], stays: impl Fn(&RelPath) -> bool) {
+        self.0.retain(|directory, _| own.contains(directory) || stays(directory));
+        for search in self.0.values_mut() {
+            search.is_writer &= own.contains(&search.directory);
+        }
+        for directory in own {
+            if !self.0.get(directory).is_some_and(|it| it.is_writer) {
+                self.0.insert(directory.clone(), Search::new(directory.clone()));
+            }
+        }
+    }
+
+    fn search_above(&mut self, path: &RelPath) -> Option<&mut Search> {
+        self.0.values_mut().find(|it| it.is_writer && path.is_within(&it.directory))
+    }
+
+    /// Whether this host is the writer of any service.
+    pub(super) fn is_searching(&self) -> bool {
+        self.0.values().any(|it| it.is_writer)
+    }
+
+    /// The attributes of a path were read, and these count.
+    pub(super) fn read<'a>(&mut self, path: &RelPath, names: impl Iterator<Item = &'a [u8]>) {
+        if let Some(search) = self.search_above(path) {
+            search.is_changed = true;
+            names.for_each(|name| search.examples.insert(name, path));
+        }
+    }
+
+    /// The log has changed a path, which may have been an example.
+    pub(super) fn changed(&mut self, path: &RelPath) {
+        if let Some(search) = self.search_above(path) {
+            search.is_changed = true;
+        }
+    }
+
+    /// Something was renamed to this path, and its attributes and those below it may not have been read again.
+    pub(super) fn moved_to(&mut self, path: &RelPath) {
+        match self.search_above(path) {
+            Some(search) if search.unwalked.len() < MOVED_MAX => {
+                search.unwalked.push(Unwalked { path: path.clone(), after: None });
+            }
+            Some(search) => search.walk_all(),
+            None => {}
+        }
+    }
+
+    /// Other paths count now.
+    pub(super) fn rules_changed(&mut self) {
+        for search in self.0.values_mut().filter(|it| it.is_writer) {
+            search.is_changed = true;
+            search.walk_all();
+        }
+    }
+
+    /// Does a bounded share of the work.
+    pub(super) fn tick(&mut self, view: &mut impl AttributeView, now_ms: u64) -> Result<(), Fatal> {
+        self.0.values_mut().try_for_each(|it| it.tick(view, now_ms))
+    }
+
+    /// When [`Self::tick`] has work.
+    pub(super) fn deadline(&self, now_ms: u64) -> Option<u64> {
+        let times = |it: &Search| {
+            [(!it.unwalked.is_empty()).then_some(now_ms), it.next_walk_ms(), it.next_review_ms()]
+        };
+        self.0.values().flat_map(times).flatten().min()
+    }
+
+    /// What was found in each service.
+    pub(super) fn findings(&self) -> impl Iterator<Item = (&RelPath, AttributeFinding)> {
+        self.0.iter().filter_map(|(directory, it)| Some((directory, it.examples.finding()?)))
+    }
+
+    /// The services whose finding the log lacks, each with that. `logged` gives what it has as the writer's.
+    pub(super) fn news<'a>(
+        &self,
+        logged: impl Fn(&RelPath) -> Option<&'a AttributeFinding>,
+    ) -> impl Iterator<Item = (&RelPath, Option<AttributeFinding>)> {
+        let with_news = self.0.iter().filter(move |(directory, it)| it.has_news(logged(directory)));
+        with_news.map(|(directory, it)| (directory, it.examples.finding()))
+    }
+
+    /// The log has got this finding.
+    pub(super) fn reported(&mut self, directory: &RelPath, finding: Option<AttributeFinding>) {
+        if let Some(search) = self.0.get_mut(directory) {
+            search.reported = finding;
+        }
+    }
+}
