@@ -102,8 +102,10 @@ impl RecentPeak {
 /// A mass deletion whose files may be about to be replaced.
 #[derive(Clone, Copy, Debug)]
 struct Undecided {
-    /// When it became one. The breaker's clock stands at this time, so that none of its files is forgotten.
+    /// When it became one.
     since_ms: u64,
+    /// The breaker's time. It goes on by only a millisecond for each cut, so that none of the files is forgotten.
+    breaker_ms: u64,
     /// The number of lost files, and since when it has been that.
     lost: u64,
     changed_ms: u64,
@@ -198,6 +200,7 @@ impl CutGuard {
         let lost = self.breaker.lost_count();
         let undecided = Undecided {
             since_ms: former.map_or(now_ms, |it| it.since_ms),
+            breaker_ms: former.map_or(now_ms, |it| it.breaker_ms),
             lost,
             changed_ms: former.filter(|it| it.lost == lost).map_or(now_ms, |it| it.changed_ms),
             review_ms: now_ms + REVIEW_MS,
@@ -245,7 +248,10 @@ impl CutGuard {
 
     /// Returns the number of lost files before this cut.
     fn count_deleted(&mut self, changes: &CutChanges, terms: GuardTerms) -> u64 {
-        let now_ms = self.undecided.map_or(terms.size.now_ms, |it| it.since_ms);
+        if let Some(undecided) = &mut self.undecided {
+            undecided.breaker_ms += 1;
+        }
+        let now_ms = self.undecided.map_or(terms.size.now_ms, |it| it.breaker_ms);
         let size = FolderSize { now_ms, ..terms.size };
         // This drops the losses that are too old.
         self.breaker.count(size, []);

@@ -158,11 +158,13 @@ type CutNumber = usize;
 #[derive(Clone, Copy, Debug)]
 struct NewFile {
     created: CutNumber,
+    /// The cut that gave it this content.
+    written: CutNumber,
     content: FileContent,
-    /// Whether it is a moved or copied file that has taken the place of another one.
-    is_in_place: bool,
-    /// Whether a copy of it has done that.
+    /// Whether a copy of it has taken the place of another file.
     is_copied: bool,
+    /// The position of an equal file that its own cut has put in place. One of the two is the copy.
+    twin: Option<usize>,
 }
 
 /// A file that has left its place.
@@ -216,16 +218,38 @@ impl<'a> Replay<'a> {
                 self.vacancies.entry(place).or_default().push(departure);
             }
         }
+        let mut in_place = Vec::new();
         for (position, arrival) in cut.arrived.iter().enumerate() {
             match &arrival.source {
                 ArrivalSource::Written(content) => {
                     let has_offset = cut.offsets.contains_key(&position);
-                    self.follow_write(number, arrival, *content, has_offset);
+                    if self.follow_write(number, arrival, *content, has_offset) {
+                        in_place.push((&arrival.path, *content));
+                    }
                 }
                 ArrivalSource::Moved { file, .. } => {
                     self.follow_move(arrival, moved.get(file).copied().flatten());
                 }
             }
+        }
+        for (path, content) in in_place {
+            self.find_twin(path, content, number);
+        }
+    }
+
+    /// A file has taken a place. The same cut may have created its original.
+    fn find_twin(&mut self, path: &RelPath, content: FileContent, number: CutNumber) {
+        let Some(name) = path.names().next_back() else { return };
+        // An overwritten file that was not new has no position, and is never deleted as the copy of its twin.
+        let own = self.by_path.get(path).copied().unwrap_or(usize::MAX);
+        let alike = self.by_content.get(&(name, content)).into_iter().flatten();
+        let is_free = |position: &usize| {
+            let file = self.new_files.get(*position);
+            *position != own && file.is_some_and(|it| it.created == number && it.twin.is_none())
+        };
+        let found = alike.rev().take(COMPARED_MAX).copied().find(is_free);
+        if let Some(file) = found.and_then(|it| self.new_files.get_mut(it)) {
+            file.twin = Some(own);
         }
     }
 
@@ -237,35 +261,44 @@ impl<'a> Replay<'a> {
     fn follow_move(&mut self, arrival: &'a Arrival, new_file: Option<usize>) {
         self.by_path.remove(&arrival.path);
         let Some(file) = new_file.and_then(|it| self.new_files.get(it)).copied() else { return };
-        let is_in_place = arrival.overwrites || self.fill_vacancy(&arrival.path, file.created);
-        self.add(&arrival.path, NewFile { is_in_place, ..file });
+        if !arrival.overwrites {
+            self.fill_vacancy(&arrival.path, file.created);
+        }
+        self.add(&arrival.path, NewFile { twin: None, ..file });
     }
 
+    /// Returns whether the file has taken a place.
     fn follow_write(
         &mut self,
         number: CutNumber,
         arrival: &'a Arrival,
         content: FileContent,
         has_offset: bool,
-    ) {
+    ) -> bool {
         let former = self.by_path.remove(&arrival.path);
         let original = self.original_of(&arrival.path, content, self.created(former), number);
-        let created = original.map_or(number, |it| self.created(Some(it)));
-        let is_successor =
-            arrival.overwrites || has_offset || self.fill_vacancy(&arrival.path, created);
+        let is_successor = arrival.overwrites
+            || has_offset
+            || original.is_some_and(|it| self.fill_vacancy(&arrival.path, self.created(Some(it))))
+            || self.fill_vacancy(&arrival.path, number);
         // The files that only the new version has replace nothing, but they are a part of it.
-        let is_in_place = original.is_some()
-            && (is_successor || self.left_directory_above(&arrival.path).is_some());
-        if let Some(original) = original.filter(|_| is_in_place) {
+        let takes_place = is_successor || self.left_directory_above(&arrival.path).is_some();
+        let is_placed_copy = takes_place && original.is_some();
+        if let Some(original) = original.filter(|_| is_placed_copy) {
             self.note_copied(&arrival.path, original);
         }
         let created = match former {
+            _ if is_placed_copy => Some(number),
             // A cut can have the first half of a file that is being unpacked.
-            Some(_) if !is_in_place => self.created(former),
-            None if arrival.overwrites && !is_in_place => return,
-            _ => number,
+            Some(_) => Some(self.created(former)),
+            // An edit does not make an old file new.
+            None => (!arrival.overwrites).then_some(number),
         };
-        self.add(&arrival.path, NewFile { created, content, is_in_place, is_copied: false });
+        if let Some(created) = created {
+            let file = NewFile { created, written: number, content, is_copied: false, twin: None };
+            self.add(&arrival.path, file);
+        }
+        takes_place
     }
 
     fn add(&mut self, path: &'a RelPath, file: NewFile) {
@@ -281,7 +314,8 @@ impl<'a> Replay<'a> {
         new_file.and_then(|it| self.new_files.get(it)).map_or(0, |it| it.created)
     }
 
-    /// The newest file of which the one at `path` is a copy. It was created after the cut `after`, and before `before`.
+    /// The newest file of which the one at `path` is a copy. It was created after the cut `after`, and written before
+    /// `before`.
     fn original_of(
         &self,
         path: &RelPath,
@@ -298,8 +332,9 @@ impl<'a> Replay<'a> {
         let alike = from_here.take_while(|((other, it), _)| *other == name && is_alike(it));
         let candidates = alike.flat_map(|(_, all)| all.iter().rev()).take(COMPARED_MAX);
         // The old version may be new as well, and have the same file.
-        let dated = candidates.map(|it| (self.created(Some(*it)), *it));
-        dated.filter(|(created, _)| (after + 1..before).contains(created)).max().map(|(_, it)| it)
+        let files = candidates.filter_map(|it| Some((self.new_files.get(*it)?, *it)));
+        let earlier = files.filter(|(file, _)| file.created > after && file.written < before);
+        earlier.map(|(file, it)| (file.created, it)).max().map(|(_, it)| it)
     }
 
     fn note_copied(&mut self, copy: &RelPath, original: usize) {
@@ -336,14 +371,16 @@ impl<'a> Replay<'a> {
     }
 
     fn finish(mut self) -> BTreeSet<FileId> {
+        let mut gone = BTreeSet::new();
         for departure in &self.deleted {
-            if departure
-                .new_file
-                .and_then(|it| self.new_files.get(it))
-                .is_some_and(|it| it.is_copied)
-            {
+            let Some(file) = departure.new_file.and_then(|it| self.new_files.get(it)) else {
+                continue;
+            };
+            // Of two twins, the one that is deleted first was the unpacked one.
+            if file.is_copied || file.twin.is_some_and(|it| !gone.contains(&it)) {
                 self.replaced.insert(departure.file);
             }
+            gone.extend(departure.new_file);
         }
         if self.evidence == Evidence::Possible {
             self.assign_waiting_files();
@@ -351,10 +388,10 @@ impl<'a> Replay<'a> {
         self.replaced
     }
 
-    /// Lets each new file that has replaced nothing so far stand for a deleted one, wherever it is.
+    /// Lets each new file that is not copied yet stand for a deleted one, wherever it is.
     fn assign_waiting_files(&mut self) {
         let existing = self.by_path.values().filter_map(|it| Some((self.new_files.get(*it)?, *it)));
-        let waiting = existing.filter(|(file, _)| !file.is_in_place && !file.is_copied);
+        let waiting = existing.filter(|(file, _)| !file.is_copied);
         let mut waiting: BTreeSet<_> = waiting.map(|(file, it)| (file.created, it)).collect();
         for departure in &self.deleted {
             let newest = waiting.range(..(departure.left + 1, 0)).next_back().copied();

@@ -24,7 +24,7 @@ pub(crate) fn work(cluster: &Cluster, writer: usize, script: &str) {
     fs::write(&draft, script).unwrap();
     fs::rename(draft, &job).unwrap();
     cluster.await_that(script, |_| !job.exists());
-    cluster.assert_prints(writer, &["flush"], 0, &[]);
+    cluster.assert_prints(writer, &["flush", "--timeout", "120s"], 0, &[]);
 }
 
 fn pins(cluster: &Cluster, node: usize) -> Vec<String> {
