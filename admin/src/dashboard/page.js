@@ -12,6 +12,7 @@ import { folderCards } from './views/folders.js';
 import { heldView } from './views/held.js';
 import { overviewView } from './views/overview.js';
 import { serviceView } from './views/service.js';
+import { withdrawStates } from './views/services.js';
 import { timelineView } from './views/timeline.js';
 
 const POLL_MS = 1000;
@@ -128,6 +129,7 @@ function showLink() {
     // No verdict is better than an old one.
     document.title = 'Disconnected · Pickbox';
     refill(byId('state'), badge('Disconnected', 'bad'));
+    withdrawStates();
   }
 }
 

@@ -12,7 +12,7 @@ interface Status {
   node_id: string; cluster_id: string; leader_id: string | null; version: string; data_dir: string | null;
   is_removed: boolean; upgrade: string | null; commit_index: number; applied_index: number;
   conflicts: number; root_digest: string; counters: Record<string, number>;
-  nodes: Host[]; mirrors?: Mirror[]; writers?: Writer[];
+  nodes: Host[]; mirrors?: Mirror[]; writers?: Writer[]; unknown_services?: UnknownService[];
 }
 
 interface Problem {
@@ -43,6 +43,7 @@ interface Writer {
   state?: string | null; lag_ms?: Record<string, number>; service?: Service | null;
   unsent_ms?: number | null; cuts?: { pauses: number; median_pause_us: number } | null; pinned_cuts?: PinnedCut[];
 }
+interface UnknownService { directory: string; cause: string; text: string }
 interface PinnedCut { id: string; since_ms: number; files: number; lacks_room: boolean }
 interface Service { name: string | null; directory: string; turns: Turn[]; cut_runs: { first: number; last: number | null }[] }
 interface Turn {

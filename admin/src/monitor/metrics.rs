@@ -428,7 +428,7 @@ const REPORT_METRICS: &[ReportMetric] = &[
     ReportMetric {
         name: "pickbox_service_running",
         kind: MetricKind::Gauge,
-        help: "Whether the member runs the service of `pickbox own` in the directory.",
+        help: "Whether the member is known to run the service of `pickbox own` in the directory.",
         values: |report| {
             of_services(report, |it, member| {
                 Some(Value::Count((it.is_running && it.writer == *member).into()))

@@ -130,7 +130,9 @@ fn render_reply(reply: &Reply, form: Form) -> Result<String, Refusal> {
         (Reply::Status(report), Form::Text) => {
             Ok(report.clone().advised(&Adviser::of(report)).to_text())
         }
-        (Reply::Status(report), Form::Json) => json(report).map(|text| format!("{text}\n")),
+        (Reply::Status(report), Form::Json) => {
+            json(&report.as_json()).map(|text| format!("{text}\n"))
+        }
         (Reply::Status(report), Form::MembersText) => Ok(report.members_text()),
         (Reply::Status(report), Form::MembersJson) => {
             json(&report.members).map(|text| format!("{text}\n"))

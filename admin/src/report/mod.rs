@@ -1,5 +1,6 @@
 //! Reports about a node and its cluster, as text and as JSON.
 
+pub mod doubt;
 mod escaping;
 pub mod history;
 pub mod hooks;

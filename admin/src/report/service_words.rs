@@ -8,12 +8,16 @@ use pickbox_types::kept_cuts::PinnedCut;
 use pickbox_types::services::{HostTrouble, MoveFailure, ServiceState, Takeover, Turn, TurnEnd};
 use pickbox_types::writers::WriterStatus;
 
-/// The state of the service in a directory; a dash if it has none.
+use crate::report::doubt::UnknownService;
+use crate::report::status::StatusReport;
+
+/// The state of the service in a directory, as far as the host of the report knows it; a dash if it has no service.
 #[must_use]
-pub fn state_word(status: &WriterStatus) -> &'static str {
+pub fn state_word(report: &StatusReport, status: &WriterStatus) -> &'static str {
     let by_lock = if status.is_running { ServiceState::Running } else { ServiceState::Down };
     match status.state.unwrap_or(by_lock) {
         _ if !status.is_service => "-",
+        _ if report.doubt_about(status).is_some() => "unknown",
         ServiceState::Adding => "adding",
         ServiceState::Starting => "starting",
         ServiceState::Running => "running",
@@ -25,6 +29,12 @@ pub fn state_word(status: &WriterStatus) -> &'static str {
         ServiceState::Down => "down",
         ServiceState::Removed => "removed",
     }
+}
+
+/// The line that explains the state `unknown` of the service with this name.
+#[must_use]
+pub fn unknown_words(name: &str, unknown: &UnknownService) -> String {
+    format!("{name} may be down: its state is unknown, because {}\n", unknown.text)
 }
 
 /// The standbys, then the hosts that cannot take over, and how far behind each is; `None` if there are none.

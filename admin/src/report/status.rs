@@ -22,7 +22,7 @@ use crate::text::path_text;
 use crate::text::table::bytes_words;
 
 /// How many entries a node may be behind and still count as caught up: under load there are always some.
-const BEHIND_MAX: u64 = 1024;
+pub(super) const BEHIND_MAX: u64 = 1024;
 
 /// One node's view at one moment. The fields have the same names in JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

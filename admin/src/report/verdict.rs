@@ -76,7 +76,7 @@ impl StatusReport {
         self.upgrade = self.upgrade_words();
         // Not every client may know the path of the folder.
         let adviser = Adviser { folder: None, ..Adviser::of(&self) };
-        self.escaped().summarized(&adviser)
+        self.without_doubtful_states().escaped().summarized(&adviser)
     }
 
     /// The verdict without the problems of mirrors and services.

@@ -5,7 +5,7 @@ use pickbox_types::writers::WriterStatus;
 
 use crate::report::node_report::Reached;
 use crate::report::problems::{Problem, ProblemKind, of_absent_host, of_service};
-use crate::report::service_words::{cut_words, lag_words, state_word, turn_words};
+use crate::report::service_words::{cut_words, lag_words, state_word, turn_words, unknown_words};
 use crate::report::status::StatusReport;
 use crate::table::table;
 
@@ -85,11 +85,17 @@ impl StatusReport {
         let row = |it: &WriterStatus| {
             let standbys =
                 if it.standbys.is_empty() { "-".to_owned() } else { it.standbys.join(",") };
-            vec![it.directory.clone(), it.writer.clone(), state_word(it).to_owned(), standbys]
+            vec![it.directory.clone(), it.writer.clone(), state_word(self, it).to_owned(), standbys]
         };
         let head = ["DIRECTORY", "WRITER", "SERVICE", "STANDBY"].map(str::to_owned).to_vec();
         let rows: Vec<_> = [head].into_iter().chain(self.writers.iter().map(row)).collect();
-        let details: String = self.writers.iter().map(details).collect();
+        let unknown = |it: &WriterStatus| Some(unknown_words(&it.label(), &self.unknown(it)?));
+        let details: String = self
+            .writers
+            .iter()
+            .filter_map(unknown)
+            .chain(self.writers.iter().map(details))
+            .collect();
         (rows.len() > 1 && !self.is_removed).then(|| table(&rows, &[]) + &details)
     }
 }

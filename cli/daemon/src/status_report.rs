@@ -94,13 +94,11 @@ pub(crate) fn of(
         mirror_status::merged(store.mirrors.clone(), take_mirrors(&mut nodes), log.commit);
     let contacts = take_contacts(&mut nodes);
     mirror_contact::mark_shared_keys(&mut mirrors, &contacts);
-    let mut further =
-        problems::of_supervisors(&report.node_id, &store.service_details, &mut report.writers);
-    further.extend(problems::of_mirrors(&mirrors, &contacts, mirror_timeout));
+    let of_mirrors = problems::of_mirrors(&mirrors, &contacts, mirror_timeout);
     let members = with_what_they_say(report.members, &nodes);
     let [data_dir, state_dir] = places.map(|path| path.into_os_string().into_string().ok());
     let history = HistoryExtent::of(&nodes);
-    let report = StatusReport {
+    let mut report = StatusReport {
         nodes,
         members,
         data_dir,
@@ -111,7 +109,8 @@ pub(crate) fn of(
         owners_by_number,
         ..report
     };
-    Ok(Reply::Status(Box::new(report.judged_with(further))))
+    let of_supervisors = problems::of_supervisors(&mut report, &store.service_details);
+    Ok(Reply::Status(Box::new(report.judged_with([of_supervisors, of_mirrors].concat()))))
 }
 
 /// How the log and the watcher are. This runs where sightings are taken: what was open at the moment of the

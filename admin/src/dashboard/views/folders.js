@@ -32,7 +32,7 @@ function card(folder) {
     {},
     row(make('h2', {}, folderPath(status)), badge(...verdict(status))),
     note(reason ? `${reason.node_id}: ${problemSummary(reason)}${more}` : `On ${status.nodes.map((node) => node.node_id).join(', ')}`),
-    ...(status.writers ?? []).filter((it) => it.is_service).map((it) => row(`Service ${label(it)}${it.is_running ? ` on ${it.writer}` : ''}`, serviceState(it))),
+    ...(status.writers ?? []).filter((it) => it.is_service).map((it) => row(`Service ${label(it)}${it.is_running ? ` on ${it.writer}` : ''}`, serviceState(status, it))),
   );
   return make('a', { class: 'card folder', href: address('overview', { folder: folderId(folder) }) }, about, folderFigures(folder));
 }

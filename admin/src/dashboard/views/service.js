@@ -5,18 +5,19 @@ import { here, link } from '../address.js';
 import { folder, get, query } from '../api.js';
 import { badge, facts, make, note, notice, refill, row, titleBar, titledTable, withCode } from '../dom.js';
 import { counted, duration, harmless, pathText, time } from '../text.js';
-import { cutWords, endBadge, label, moveButtons, serviceState, standbyWords, usesCuts } from './services.js';
+import { current, cutWords, doubtAbout, endBadge, label, moveButtons, serviceState, standbyWords, unknownBadge, usesCuts } from './services.js';
 
 /** The list of moments begins with so many. */
 const MOMENTS_MAX = 200;
 
-/** @param {Writer} writer @param {ServiceStory['service']} service */
-function figures(writer, { conditions }) {
+/** @param {Writer} writer @param {ServiceStory['service']} service @param {UnknownService | undefined} doubt */
+function figures(writer, { conditions }, doubt) {
   const { addresses = [], has_check: hasCheck = false, ailment = null } = conditions[writer.writer] ?? {};
   const hasStarted = writer.state === 'running';
   let check = badge('none');
-  if (ailment?.is_failure) check = badge('failing', 'bad');
-  else if (hasCheck) check = hasStarted ? badge('passes', 'ok') : badge('not passed yet');
+  if (doubt && hasCheck) check = unknownBadge();
+  else if (ailment?.is_failure) check = badge('failing', 'bad');
+  else if (hasCheck) check = hasStarted ? current(badge('passes', 'ok'), 'state') : badge('not passed yet');
   const values = {
     [writer.is_running ? 'Runs on' : 'Last ran on']: writer.writer,
     Standby: standbyWords(writer),
@@ -25,7 +26,8 @@ function figures(writer, { conditions }) {
     Cuts: cutWords({ ...writer, unsent_ms: null }),
     Lag: writer.is_running && typeof writer.unsent_ms === 'number' ? `${(writer.unsent_ms / 1000).toFixed(1)} s` : '–',
   };
-  return make('div', { class: 'card stack' }, facts(values, 'figures'), ailment && notice(...withCode(`On ${writer.writer}, ${harmless(ailment.text)}.`)));
+  const unknown = doubt && notice(`This service may be down. Its state is unknown, because ${doubt.text}.`);
+  return make('div', { class: 'card stack' }, unknown, facts(values, 'figures'), ailment && notice(...withCode(`On ${writer.writer}, ${harmless(ailment.text)}.`)));
 }
 
 /** @param {Takeover} takeover */
@@ -41,13 +43,14 @@ function takeoverTable(takeovers) {
   return titledTable('Takeovers', { Hosts: '', Time: 'figure', Cause: 'long', Data: 'long' }, rows.reverse());
 }
 
-/** @param {Turn[]} turns */
-function turnTable(turns) {
+/** @param {Turn[]} turns @param {UnknownService | undefined} doubt */
+function turnTable(turns, doubt) {
+  const open = () => (doubt ? unknownBadge() : current(badge('running', 'ok'), 'state'));
   const rows = turns.map(({ node, began_ms: began, ended_ms: ended, end, crashes }) => [
     node,
     time(began),
     ended ? duration(ended - began) : '–',
-    row(end ? endBadge(end) : badge('running', 'ok'), crashes > 0 && badge(counted(crashes, 'crash', 'crashes'), 'warn')),
+    row(end ? endBadge(end) : open(), crashes > 0 && badge(counted(crashes, 'crash', 'crashes'), 'warn')),
   ]);
   return titledTable('Turns', { Host: 'name', Began: 'figure', Lasted: 'labelled', End: '' }, rows.reverse());
 }
@@ -89,8 +92,9 @@ export async function serviceView() {
     const all = await get('services');
     const found = all.find((it) => pathText(it.service.directory) === path);
     if (!writer || !found) return refill(story, notice('This service was removed.'));
-    refill(bar, titleBar(row(make('h1', {}, `Service ${label(writer)}`), serviceState(writer)), moveButtons(writer), link('Files', 'files', { path })));
-    refill(story, figures(writer, found.service), ...takeoverTable(found.takeovers), ...turnTable(found.service.turns));
+    refill(bar, titleBar(row(make('h1', {}, `Service ${label(writer)}`), serviceState(status, writer)), moveButtons(writer), link('Files', 'files', { path })));
+    const doubt = doubtAbout(status, writer);
+    refill(story, figures(writer, found.service, doubt), ...takeoverTable(found.takeovers), ...turnTable(found.service.turns, doubt));
   }
 
   /** The frame says when the daemon does not answer. @param {Status} status */

@@ -29,11 +29,30 @@ export const usesCuts = ({ service }) => service?.cut_runs.at(-1)?.last === null
 /** A link to its page, if it has one that the visitor may see. @param {Writer} writer @param {string} text */
 export const serviceLink = ({ service }, text) => (service && folder().rights !== 'none' ? link(text, 'service', { path: pathText(service.directory) }) : text);
 
-/** A cluster whose upgrade is not finished knows only the lock. @param {Writer} writer */
-export function serviceState({ is_service: isService, is_running: isRunning, standbys, state }) {
+/** Why the host cannot know the state of a service, if so. @param {Status} status @param {Writer} writer */
+export const doubtAbout = ({ unknown_services: all = [] }, { directory }) => all.find((it) => it.directory === directory);
+
+/** Marks a part of the page that is true only while the daemon answers. @param {HTMLElement} element @param {'state' | 'moves'} what */
+export function current(element, what) {
+  element.dataset.current = what;
+  return element;
+}
+
+export const unknownBadge = () => badge('unknown', 'bad');
+
+/** Takes back what the page says of services, when its daemon has stopped answering. */
+export function withdrawStates() {
+  document.querySelectorAll('[data-current=state]').forEach((it) => it.replaceWith(unknownBadge()));
+  document.querySelectorAll('[data-current=moves]').forEach((it) => it.remove());
+}
+
+/** A cluster whose upgrade is not finished knows only the lock. @param {Status} status @param {Writer} writer */
+export function serviceState(status, writer) {
+  const { is_service: isService, is_running: isRunning, standbys, state } = writer;
   if (!isService) return '–';
+  if (doubtAbout(status, writer)) return unknownBadge();
   const word = state ?? (isRunning ? 'running' : 'down');
-  return word === 'running' && standbys.length === 0 ? badge('no standby', 'warn') : badge(word, TONES[word]);
+  return current(word === 'running' && standbys.length === 0 ? badge('no standby', 'warn') : badge(word, TONES[word]), 'state');
 }
 
 /** @param {Writer} writer */
@@ -52,17 +71,19 @@ export function cutWords({ is_running: isRunning, service, cuts, unsent_ms: lag 
 
 /** @param {Writer} writer */
 export function moveButtons(writer) {
-  return writer.state === 'running' && row(...writer.standbys.map((node) => actionButton(`Move to ${node}`, {
+  if (writer.state !== 'running') return null;
+  const buttons = writer.standbys.map((node) => actionButton(`Move to ${node}`, {
     title: `Move ${label(writer)} to ${node}`,
     text: `The service stops on ${writer.writer}, and starts on ${node} with all its data. If its changes cannot be sent, it stays where it is.`,
     verb: 'Move the service',
     fields: { action: 'service', path: writer.directory, node },
-  })));
+  }));
+  return current(row(...buttons), 'moves');
 }
 
 /** @param {Status} status */
-export function writersTable({ writers = [] }) {
-  const rows = writers.map((it) => [serviceLink(it, it.directory), serviceState(it), it.writer, standbyWords(it), cutWords(it), moveButtons(it)]);
+export function writersTable(status) {
+  const rows = (status.writers ?? []).map((it) => [serviceLink(it, it.directory), serviceState(status, it), it.writer, standbyWords(it), cutWords(it), moveButtons(it)]);
   return titledTable('Services and writers', { Directory: 'name', Service: '', Writer: 'labelled', Standby: 'long labelled', Cuts: 'labelled', Actions: 'long' }, rows);
 }
 

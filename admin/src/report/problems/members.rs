@@ -54,18 +54,19 @@ fn no_quorum(report: &StatusReport) -> Option<Problem> {
     let voters = || report.members.iter().filter(|member| member.role == MemberRole::Voter);
     let (all, reached) = (voters().count(), voters().filter(|voter| voter.connected).count());
     let needed = all / 2 + 1;
+    let outage = report.outage_headline();
     let text = if all == 0 {
         "this host has not heard from the leader since it joined: check that the other hosts \
          can reach its --host and --port"
             .to_owned()
-    } else if reached < needed {
+    } else if !report.reaches_majority() {
         let lost = voters().filter(|voter| !voter.connected);
-        let lost: Vec<&str> = lost.map(|voter| voter.node_id.as_str()).collect();
+        let lost = lost.map(|voter| voter.node_id.as_str()).collect::<Vec<_>>().join(" and ");
+        let advice = outage.as_ref().map(|_| outage_advice(&report.node_id)).unwrap_or_default();
         format!(
             "only {reached} of {all} hosts that vote can be reached and {needed} are needed, so no \
              change can be committed. Changes in the folders are kept and will be replicated \
-             later. Check that pickboxd is running and reachable on {}",
-            lost.join(" and ")
+             later. Check that pickboxd is running and reachable on {lost}{advice}"
         )
     } else if report.leader_id.is_none() {
         "there is no leader at the moment; an election usually takes a few seconds. If this \
@@ -74,7 +75,21 @@ fn no_quorum(report: &StatusReport) -> Option<Problem> {
     } else {
         return None;
     };
+    let text = match outage {
+        Some(headline) => format!("{headline}: {text}"),
+        None => text,
+    };
     Some(Problem::new(ProblemKind::NoQuorum, &report.node_id, text))
+}
+
+/// What a lost majority means for services. The host cannot tell dead hosts from a broken network, and a recovery beside
+/// a majority that works would run each service twice.
+fn outage_advice(me: &str) -> String {
+    format!(
+        ". If {me} is only cut off, the other hosts go on without it. Otherwise no service runs until a majority is \
+         back. Only if you have made sure that the missing hosts are switched off, and will stay off, run `pickbox \
+         recover` on {me} to see how to go on without them. While they run, a recovery would start each service twice"
+    )
 }
 
 /// Why a node does not answer, if it does not.

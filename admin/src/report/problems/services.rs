@@ -34,7 +34,7 @@ pub(in crate::report) fn of_service(report: &StatusReport, status: &WriterStatus
     let texts = [
         (ProblemKind::ServiceFailing, failing_text(status)),
         (ProblemKind::ServiceDown, down_text(status)),
-        (ProblemKind::NoStandby, alone_text(status)),
+        (ProblemKind::NoStandby, alone_text(report, status)),
         (ProblemKind::ServiceTwoVoters, two_voters),
     ];
     let of_cluster = texts
@@ -46,19 +46,18 @@ pub(in crate::report) fn of_service(report: &StatusReport, status: &WriterStatus
         .collect()
 }
 
-/// The problems that the supervisors and the writers have found. `me` is the node that reports them.
+/// The problems that the supervisors and the writers have found.
 ///
 /// A service that fails on its writer gets the state `failing`, which its record does not show.
 pub fn of_supervisors(
-    me: &str,
+    report: &mut StatusReport,
     services: &BTreeMap<RelPath, ServiceDetails>,
-    writers: &mut [WriterStatus],
 ) -> Vec<Problem> {
     let mut all = Vec::new();
     for (path, details) in services {
         let directory = path.to_string();
-        let mut found = of_notices(me, &directory, details);
-        if let Some(status) = writers.iter_mut().find(|it| it.directory == directory) {
+        let mut found = of_notices(report, &directory, details);
+        if let Some(status) = report.writers.iter_mut().find(|it| it.directory == directory) {
             found.extend(of_addresses(status, details));
             found.extend(of_attributes(path, &status.label(), &details.attributes));
             let runs = matches!(status.state, Some(ServiceState::Starting | ServiceState::Running));
@@ -73,8 +72,19 @@ pub fn of_supervisors(
     all
 }
 
-fn of_notices(me: &str, directory: &str, details: &ServiceDetails) -> Vec<Problem> {
-    let running = |node, text| format!("the service in {directory} runs on {node}, but {text}");
+/// Where a service is, in words that follow its name. They claim no more than the host of the report knows.
+fn place_words(report: &StatusReport, node: &str) -> String {
+    match report.doubt_about_host(node) {
+        None => format!("runs on {node}"),
+        Some(_) => format!("was last seen on {node}"),
+    }
+}
+
+fn of_notices(report: &StatusReport, directory: &str, details: &ServiceDetails) -> Vec<Problem> {
+    let me = &report.node_id;
+    let running = |node: &str, text: &str| {
+        format!("the service in {directory} {}, but {text}", place_words(report, node))
+    };
     let ailment = details.ailment().map(|(node, Ailment { text, is_failure })| {
         if *is_failure {
             Problem::new(ProblemKind::ServiceFailing, me, running(node, text))
@@ -213,12 +223,13 @@ fn down_text(status: &WriterStatus) -> Option<String> {
     Some(format!("no host runs the service in {directory}: {advice}"))
 }
 
-fn alone_text(status: &WriterStatus) -> Option<String> {
+fn alone_text(report: &StatusReport, status: &WriterStatus) -> Option<String> {
     let WriterStatus { directory, writer, is_running, standbys, .. } = status;
     (*is_running && standbys.is_empty()).then(|| {
         format!(
-            "the service in {directory} runs on {writer}, but no other host could take it over: run `pickbox service \
-             add` or `pickbox own` on another host, or read its messages there"
+            "the service in {directory} {}, but no other host could take it over: run `pickbox service add` or \
+             `pickbox own` on another host, or read its messages there",
+            place_words(report, writer)
         )
     })
 }

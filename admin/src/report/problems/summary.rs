@@ -107,6 +107,11 @@ impl StatusReport {
                 "Change the rule, or turn cuts off",
                 Here("pickbox rule list"),
             ),
+            _ if problem.kind == Kind::ServiceFailing && self.is_of_unknown_service(problem) => (
+                "Service {service} was failing or at risk",
+                "See what it lacked",
+                Here("pickbox service list"),
+            ),
             _ if problem.kind == Kind::ServiceFailing && !self.keeps_failing(problem) => (
                 "Service {service} runs, but is at risk",
                 "See what it lacks",
@@ -126,7 +131,17 @@ impl StatusReport {
             Here(template) => Some(command(template, Place::Here)),
             There(template) => Some(command(template, Place::On(&problem.node_id))),
         };
-        Problem { summary: line(summary), action: line(action), command, ..problem.clone() }
+        let summary = match self.outage_headline().filter(|_| problem.kind == Kind::NoQuorum) {
+            Some(headline) => format!("{headline}. {summary}"),
+            None => line(summary),
+        };
+        Problem { summary, action: line(action), command, ..problem.clone() }
+    }
+
+    fn is_of_unknown_service(&self, problem: &Problem) -> bool {
+        let mut services =
+            self.writers.iter().filter(|it| Some(&it.directory) == problem.directory.as_ref());
+        services.any(|it| self.doubt_about(it).is_some())
     }
 
     fn keeps_failing(&self, problem: &Problem) -> bool {

@@ -95,7 +95,7 @@ impl Dashboard {
                     "rights": rights,
                     "rights_max": limit,
                     "shell_path": status.data_dir.as_ref().map(shell_word),
-                    "status": status,
+                    "status": status.as_json(),
                 })
             }
             FolderRequest::Query(line) => {

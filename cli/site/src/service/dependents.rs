@@ -1,9 +1,10 @@
 //! The services that depend on a member, for the commands that take a member or its vote away.
 
-use pickbox_admin::StatusReport;
 use pickbox_admin::client::Target;
+use pickbox_admin::doubt::{Doubt, UnknownService};
 use pickbox_admin::node_report::Reached;
 use pickbox_admin::status::MemberRole;
+use pickbox_admin::{Code, StatusReport};
 use pickbox_client::Session;
 use pickbox_client::ask::fetch_status;
 use pickbox_host::exit::CliError;
@@ -37,13 +38,16 @@ pub fn before_departure(target: &Target, node: &str, how: Departure) -> Result<(
     let Some(member) = status.nodes.iter().find(|it| it.node_id == node) else { return Ok(()) };
     if how != Departure::Demoted && member.reached != Reached::No {
         let own = services(&status).filter(|it| it.writer == node);
+        let own: Vec<_> = own.map(|it| recorded(&status, it)).collect::<Result<_, _>>()?;
         // Nothing moves unless everything can.
         let moves: Vec<_> = own
+            .iter()
             .map(|it| destination(it, member.reached).map(|to| it.service.clone().zip(to)))
             .collect::<Result<_, _>>()?;
         for (record, to) in moves.into_iter().flatten() {
+            let verb = if member.reached == Reached::Yes { "runs" } else { "may run" };
             say(format_args!(
-                "The service {} runs on {node}, so it moves to {to} first.",
+                "The service {} {verb} on {node}, so it moves to {to} first.",
                 record.label()
             ));
             let service = FoundService { session: Session::at(target.clone()), record };
@@ -76,6 +80,24 @@ pub fn before_departure(target: &Target, node: &str, how: Departure) -> Result<(
 
 pub(super) fn services(status: &StatusReport) -> impl Iterator<Item = &WriterStatus> {
     status.writers.iter().filter(|it| it.is_service)
+}
+
+/// A service whose writer is to leave. If its state is unknown, it counts as running.
+fn recorded(status: &StatusReport, service: &WriterStatus) -> Result<WriterStatus, CliError> {
+    match status.unknown(service) {
+        // No move can be ordered from here.
+        Some(UnknownService { cause: Doubt::Excluded | Doubt::NoMajority, text, .. }) => {
+            Err(CliError::Refused {
+                code: Code::NoQuorum,
+                text: format!(
+                    "{} stays a member: it may run the service {}, and {text}",
+                    service.writer,
+                    shell_word(service.label())
+                ),
+            })
+        }
+        _ => Ok(status.as_recorded(service)),
+    }
 }
 
 /// The standby that is best fit to take a service from its writer.

@@ -4,7 +4,11 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_admin::service_words::{addresses_words, cut_words, lag_words, state_word, turn_words};
+use pickbox_admin::doubt::UnknownService;
+use pickbox_admin::service_words::{
+    addresses_words, cut_words, lag_words, state_word, turn_words, unknown_words,
+};
+use pickbox_admin::status::Role;
 use pickbox_client::services::fetch_listed;
 use pickbox_client::{Session, SharedFlags};
 use pickbox_host::exit::CliError;
@@ -31,6 +35,10 @@ struct Listed {
     folder: String,
     #[serde(flatten)]
     status: WriterStatus,
+    #[serde(skip)]
+    state_word: &'static str,
+    /// Why this host cannot know its state, if so.
+    unknown: Option<UnknownService>,
     problems: Vec<String>,
     /// Those of its writer.
     addresses: BTreeSet<IpAddr>,
@@ -39,9 +47,13 @@ struct Listed {
 
 pub(super) fn run(shared: &SharedFlags) -> Result<(), CliError> {
     let (mut all, mut failure) = (Vec::new(), None);
+    let mut is_mirror = false;
     for session in lookup::folders(shared)? {
         match services_of(&session, shared) {
-            Ok(services) => all.extend(services),
+            Ok(services) => {
+                is_mirror |= session.status().is_ok_and(|it| it.role == Role::Mirror);
+                all.extend(services);
+            }
             Err(error) => failure = Some(error),
         }
     }
@@ -49,6 +61,10 @@ pub(super) fn run(shared: &SharedFlags) -> Result<(), CliError> {
         show_json(&all)?;
     } else if !all.is_empty() {
         show_text(&for_people(&all))?;
+    } else if is_mirror {
+        show_text(
+            "A mirror does not know the services. Run this command on a host of the cluster.\n",
+        )?;
     } else if failure.is_none() {
         show_text(&advised(
             "There are no services. `pickbox service add NAME --data DIRECTORY` adds one.\n",
@@ -58,7 +74,9 @@ pub(super) fn run(shared: &SharedFlags) -> Result<(), CliError> {
 }
 
 fn services_of(session: &Session, shared: &SharedFlags) -> Result<Vec<Listed>, CliError> {
-    let report = session.status()?.clone().advised(&session.adviser(shared));
+    // A daemon up to 0.6.0 reports the states as they were last committed.
+    let report = session.status()?.clone().without_doubtful_states();
+    let report = report.advised(&session.adviser(shared));
     let services = fetch_listed(session.target(), Freshness::Local).unwrap_or_default();
     let listed = |status: &WriterStatus| {
         let own = services.iter().find(|it| it.record.directory.to_string() == status.directory);
@@ -70,6 +88,8 @@ fn services_of(session: &Session, shared: &SharedFlags) -> Result<Vec<Listed>, C
             name: status.label(),
             folder: session.folder_name(),
             status: status.clone(),
+            state_word: state_word(&report, status),
+            unknown: report.unknown(status),
             problems: problems.map(ToString::to_string).collect(),
             addresses: condition.addresses,
             has_check: condition.has_check,
@@ -82,10 +102,10 @@ fn for_people(all: &[Listed]) -> String {
     let head = |words: &[&str]| vec![words.iter().map(ToString::to_string).collect::<Vec<_>>()];
     let mut services = head(&["NAME", "STATE", "HOST", "STANDBY", "DIRECTORY"]);
     let mut turns = head(&["TURN OF", "HOST", "BEGAN", "END"]);
-    for Listed { name, folder, status, .. } in all {
+    for Listed { name, folder, status, state_word, .. } in all {
         let standbys = lag_words(status).unwrap_or_else(|| "-".to_owned());
-        let (state, directory) =
-            (state_word(status).to_owned(), format!("{folder}/{}", status.directory));
+        let state = (*state_word).to_owned();
+        let directory = format!("{folder}/{}", status.directory);
         services.push(vec![name.clone(), state, status.writer.clone(), standbys, directory]);
         for turn in status
             .service
@@ -102,12 +122,15 @@ fn for_people(all: &[Listed]) -> String {
         }
     }
     let mut text = table(&services);
+    text.extend(all.iter().filter_map(|it| Some(unknown_words(&it.name, it.unknown.as_ref()?))));
     text.extend(
         all.iter()
             .filter_map(|it| Some(format!("cuts of {}: {}\n", it.name, cut_words(&it.status)?))),
     );
-    for Listed { name, addresses, .. } in all.iter().filter(|it| !it.addresses.is_empty()) {
-        text.extend([name, " is at ", &addresses_words(addresses), "\n"]);
+    for Listed { name, addresses, unknown, .. } in all.iter().filter(|it| !it.addresses.is_empty())
+    {
+        let verb = if unknown.is_some() { " was last at " } else { " is at " };
+        text.extend([name, verb, &addresses_words(addresses), "\n"]);
     }
     if turns.len() > 1 {
         text.extend(["\n", &table(&turns)]);

@@ -41,7 +41,9 @@ impl<'a> WriterDirectory<'a> {
     /// The directory as it is now, and whether a job may run here. Between two turns, none may.
     fn look(&self) -> Result<(WriterStatus, bool), CliError> {
         let status = fetch_status(self.session.target())?;
-        let found = status.writers.into_iter().find(|it| it.directory == self.directory);
+        let found = status.writers.iter().find(|it| it.directory == self.directory);
+        // The key needs a majority anyway, and an election must not cost the job.
+        let found = found.map(|it| status.as_recorded(it));
         let Some(it) = found else { return Ok((WriterStatus::default(), true)) };
         let is_settled = match it.state {
             Some(ServiceState::Starting | ServiceState::Moving | ServiceState::Stopping) => false,

@@ -60,7 +60,7 @@ impl SubjectService {
                 .map_err(|error| CliError::Answer(error.to_string()))?,
         };
         let record = records.iter().find(|it| it.directory == directory).cloned();
-        let is_active = record.as_ref().map_or(rule.is_running, |it| {
+        let is_active = record.as_ref().map_or(status.as_recorded(rule).is_running, |it| {
             it.running().is_some() || it.order.bar().is_none() && !rule.standbys.is_empty()
         });
         let place = match status.nodes.iter().find(|it| it.node_id == rule.writer) {
