@@ -14,15 +14,13 @@ use pickbox_store::services::{ServiceRecord, ServiceState};
 use pickbox_store::writers::WriterStatus;
 use twox_hash::XxHash3_64;
 
-use super::summary::{NoticedVerdict, StatusSummary};
+use super::summary::{NoticedVerdict, StatusSummary, as_hold};
 use super::view::ClusterView;
 use super::voice::{Reported, Sighting, Urgency};
 
 /// Something that an alert reports.
 pub(super) enum Fact<'a> {
     Problem(&'a ProblemId),
-    /// The name of a host, and the id of its hold.
-    Hold(&'a (String, String)),
     Takeover(u64),
     FailedMove(&'a ServiceRecord),
     SilentDaemon,
@@ -32,8 +30,10 @@ pub(super) enum Fact<'a> {
 impl fmt::Display for Fact<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Problem(id) => id.fmt(f),
-            Self::Hold((node, id)) => write!(f, "hold,{node},{id}"),
+            Self::Problem(id) => match as_hold(id) {
+                Some((host, hold)) => write!(f, "hold,{host},{hold}"),
+                None => id.fmt(f),
+            },
             Self::Takeover(token) => write!(f, "takeover,{token}"),
             Self::FailedMove(record) => write!(f, "move,{}", record.directory),
             Self::SilentDaemon => f.write_str("silent"),
@@ -68,13 +68,11 @@ pub(super) fn sighting(
     let is_stopped = |node: &str| board.is_some_and(|it| it.is_stopped(node));
     let problems =
         summary.problems.iter().map(|id| (Fact::Problem(id), urgency(id, report, is_stopped)));
-    let holds = summary.holds.iter().map(|it| (Fact::Hold(it), Urgency::Trouble));
     let takeovers = summary.takeovers.iter().flatten().map(|it| Fact::Takeover(*it));
     let records = view.services.iter().map(|it| &it.record);
     let moves = records.filter(|it| it.move_failure.is_some()).map(Fact::FailedMove);
     let events = takeovers.chain(moves).map(|it| (it, Urgency::Event));
-    seen.facts =
-        problems.chain(holds).chain(events).map(|(it, urgency)| (it.hash(), urgency)).collect();
+    seen.facts = problems.chain(events).map(|(it, urgency)| (it.hash(), urgency)).collect();
     seen.is_complete = report.is_live && summary.verdict != NoticedVerdict::NoQuorum;
     seen.awaits_takeover = seen.is_complete && report.writers.iter().any(awaits_takeover);
     seen.other_hosts =
@@ -90,7 +88,6 @@ pub(super) fn reported_part(summary: &StatusSummary, reported: &Reported) -> Sta
         ..summary.clone()
     };
     part.problems.retain(|it| Fact::Problem(it).is_in(reported));
-    part.holds.retain(|it| Fact::Hold(it).is_in(reported));
     part.takeovers.iter_mut().for_each(|all| all.retain(|it| Fact::Takeover(*it).is_in(reported)));
     part
 }
@@ -128,6 +125,8 @@ fn urgency(id: &ProblemId, report: &StatusReport, is_stopped: impl Fn(&str) -> b
     let service = report.writers.iter().find(|it| Some(&it.directory) == id.directory.as_ref());
     let record = service.and_then(|it| it.service.as_ref());
     let is_planned = match id.kind {
+        // It needs a decision, whatever becomes of its host.
+        _ if id.hold.is_some() => false,
         _ if follows_halt => return Urgency::Consequence,
         Unreachable => id.member.as_deref().is_some_and(is_stopped),
         NoQuorum => is_absence_planned,

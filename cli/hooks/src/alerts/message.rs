@@ -10,7 +10,7 @@ use pickbox_host::text::output::harmless;
 use pickbox_host::text::time_text;
 use pickbox_store::hook_status::{HookState, HookStep};
 
-use super::summary::StatusSummary;
+use super::summary::{StatusSummary, as_hold};
 use super::view::ClusterView;
 use crate::backlog::LogPlace;
 use crate::hook::Hook;
@@ -25,7 +25,7 @@ const NAMED_MAX: usize = 100;
 pub(super) struct Message {
     pub(super) subject: String,
     pub(super) lines: Vec<String>,
-    variables: [(&'static str, String); 5],
+    pub(super) variables: [(&'static str, String); 5],
 }
 
 impl Message {
@@ -44,6 +44,11 @@ impl Message {
         let place = format!("{} on {node}", folder.unwrap_or("".as_ref()).display());
         let mut subject = vec![summary.subject(earlier, &place)];
         let mut lines = vec![time_text::local(wall_ms()), status.trim_end().to_owned()];
+        // This matters most to the reader, so it comes first in the subject and in the text.
+        if let Some(headline) = report.as_ref().ok().and_then(StatusReport::outage_headline) {
+            lines.insert(0, format!("{headline}. {node} cannot tell: check it from outside."));
+            subject.insert(0, headline);
+        }
         let new: Vec<_> = summary.problems_since(earlier).collect();
         if let Some(report) = report.as_ref().ok().filter(|it| it.reasons.len() > new.len()) {
             let listed = report.reasons.iter().filter(|problem| new.contains(&&problem.id()));
@@ -59,7 +64,8 @@ impl Message {
                 lines.extend(takeover_words(&service, &takeover, time_text::local));
             }
         }
-        let new: Vec<_> = new.iter().take(NAMED_MAX).map(ToString::to_string).collect();
+        let new = new.iter().filter(|it| as_hold(it).is_none());
+        let new: Vec<_> = new.take(NAMED_MAX).map(ToString::to_string).collect();
         let variables = [
             ("PICKBOX_NODE", node.to_owned()),
             ("PICKBOX_VERDICT", summary.verdict.word().to_owned()),

@@ -1,7 +1,7 @@
 //! Hooks with `--on-status`.
 //!
-//! The runner takes a `view` of the cluster every few seconds, and reduces it to a `summary`. By default each host
-//! reports each change of that (`per_host`). With `--once-per-cluster` the hosts report between them (`shared`): each
+//! The runner takes a `view` of the cluster every few seconds, and reduces it to a `summary`, which has every problem
+//! of the status. By default each host reports each change of that (`per_host`). With `--once-per-cluster` the hosts report between them (`shared`): each
 //! weighs the `facts`, and its `voice` decides when one is due. Both send the same `message`.
 
 mod facts;
@@ -9,6 +9,8 @@ mod message;
 mod per_host;
 mod shared;
 mod summary;
+#[cfg(test)]
+mod tests;
 mod view;
 mod voice;
 

@@ -172,8 +172,10 @@ impl Speaker<'_, '_> {
         let mut message =
             Message::new((self.launcher.hook, &self.node), view, (&earlier, &self.summary));
         let mut problems = view.report.iter().flat_map(|it| &it.reasons);
+        let names_outage = view.report.iter().any(|it| it.outage_headline().is_some());
         if let Some(first) =
             problems.find(|it| self.summary.problems_since(&earlier).any(|id| *id == it.id()))
+            && !names_outage
         {
             let host = if first.kind.is_cluster_wide() {
                 String::new()

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use pickbox_admin::ClusterVerdict;
-use pickbox_admin::problems::{Problem, ProblemId};
+use pickbox_admin::problems::{Problem, ProblemId, ProblemKind};
 use serde::{Deserialize, Serialize};
 
 use super::view::ClusterView;
@@ -33,16 +33,61 @@ impl NoticedVerdict {
 
 /// The facts whose change is news. A new hook takes the cluster to be well, so it reports trouble that exists already.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(from = "StoredSummary", into = "StoredSummary")]
 pub(crate) struct StatusSummary {
     pub(super) verdict: NoticedVerdict,
     pub(super) conflicts: u64,
-    /// The id of each hold, with the name of its node.
-    pub(super) holds: BTreeSet<(String, String)>,
-    /// The problems other than holds.
+    /// Every problem of the status, and those that another one hides meanwhile.
     pub(super) problems: BTreeSet<ProblemId>,
     /// The tokens of the turns that began with a takeover. `None` before the first look: older ones are no news.
     pub(super) takeovers: Option<BTreeSet<u64>>,
+}
+
+/// A summary on disk. Released runners keep the holds apart, and neither an upgrade nor going back may repeat an alert.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct StoredSummary {
+    verdict: NoticedVerdict,
+    conflicts: u64,
+    /// The name of a host, and the id of its hold.
+    holds: BTreeSet<(String, String)>,
+    problems: BTreeSet<ProblemId>,
+    takeovers: Option<BTreeSet<u64>>,
+}
+
+impl From<StoredSummary> for StatusSummary {
+    fn from(stored: StoredSummary) -> Self {
+        let StoredSummary { verdict, conflicts, holds, mut problems, takeovers } = stored;
+        problems.extend(holds.into_iter().map(|(host, id)| {
+            Problem { hold: Some(id), ..Problem::new(ProblemKind::Held, &host, "") }.id()
+        }));
+        Self { verdict, conflicts, problems, takeovers }
+    }
+}
+
+impl From<StatusSummary> for StoredSummary {
+    fn from(summary: StatusSummary) -> Self {
+        let StatusSummary { verdict, conflicts, mut problems, takeovers } = summary;
+        let holds = problems.iter().filter_map(as_hold);
+        let holds = holds.map(|(host, id)| (host.to_owned(), id.to_owned())).collect();
+        problems.retain(|it| as_hold(it).is_none());
+        Self { verdict, conflicts, holds, problems, takeovers }
+    }
+}
+
+/// The host and the id, if the problem is a hold of that host. Alerts have words of their own for those.
+pub(super) fn as_hold(problem: &ProblemId) -> Option<(&str, &str)> {
+    match problem {
+        ProblemId {
+            kind: ProblemKind::Held,
+            member: Some(host),
+            hold: Some(id),
+            mirror: None,
+            hook: None,
+            directory: None,
+        } => Some((host, id)),
+        _ => None,
+    }
 }
 
 impl StatusSummary {
@@ -58,21 +103,11 @@ impl StatusSummary {
             ClusterVerdict::NoQuorum => NoticedVerdict::NoQuorum,
         };
         let hidden = self.problems.iter().filter(|old| listed.iter().any(|id| id.hides(old)));
-        let problems =
-            listed.iter().filter(|id| id.hold.is_none()).chain(hidden).cloned().collect();
-        let mut holds = BTreeSet::new();
-        for node in &report.nodes {
-            match &node.vitals {
-                Some(it) => holds
-                    .extend(it.holds.iter().map(|hold| (node.node_id.clone(), hold.id.clone()))),
-                None => holds
-                    .extend(self.holds.iter().filter(|(name, _)| *name == node.node_id).cloned()),
-            }
-        }
+        let problems = listed.iter().chain(hidden).cloned().collect();
         let known = self.takeovers.iter().flatten().copied().filter(|it| view.may_have_turn(*it));
         let found = view.takeovers().map(|(_, it)| it.to.token.get());
         let takeovers = Some(known.chain(found).collect());
-        Self { verdict, conflicts: report.conflicts, holds, problems, takeovers }
+        Self { verdict, conflicts: report.conflicts, problems, takeovers }
     }
 
     /// Whether it has the takeover with this token, and an earlier summary did not.
@@ -94,8 +129,8 @@ impl StatusSummary {
         let events = [
             ("verdict", self.verdict != earlier.verdict),
             ("conflict", self.conflicts > earlier.conflicts),
-            ("hold", !self.holds.is_subset(&earlier.holds)),
-            ("problem", self.problems_since(earlier).next().is_some()),
+            ("hold", self.problems_since(earlier).any(|it| it.hold.is_some())),
+            ("problem", self.problems_since(earlier).any(|it| as_hold(it).is_none())),
             (
                 "takeover",
                 self.takeovers.iter().flatten().any(|it| self.is_new_takeover(*it, earlier)),
@@ -124,10 +159,10 @@ impl StatusSummary {
         let conflicts = (self.conflicts > 0).then(|| {
             format!("Open conflicts: {}. `pickbox conflicts` lists them.", self.conflicts)
         });
-        let hold = |(node, id): &(String, String)| {
+        let hold = |(node, id): (&str, &str)| {
             format!("Changes of {node} are held as {id}. `pickbox held` shows them.")
         };
-        conflicts.into_iter().chain(self.holds.iter().map(hold)).collect()
+        conflicts.into_iter().chain(self.problems.iter().filter_map(as_hold).map(hold)).collect()
     }
 }
 
@@ -148,7 +183,9 @@ impl QuietFilter {
         quiet_time: Duration,
         now: Instant,
     ) -> StatusSummary {
-        let changed = counted.problems.symmetric_difference(&seen.problems);
+        // A problem that awaits a decision does not pass by itself, so it counts at once.
+        let may_pass = |id: &&ProblemId| id.hold.is_none() || counted.problems.contains(id);
+        let changed = counted.problems.symmetric_difference(&seen.problems).filter(may_pass);
         let since =
             |id: &ProblemId| (id.clone(), self.changed_since.get(id).copied().unwrap_or(now));
         self.changed_since =
@@ -178,7 +215,6 @@ impl QuietFilter {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_admin::problems::ProblemKind;
     use pickbox_raft::clock;
     use proptest::prelude::*;
 
@@ -198,11 +234,9 @@ mod tests {
 
     #[test]
     fn only_a_conflict_or_hold_that_appears_is_news() {
-        let summary = |conflicts, holds: &[&str]| StatusSummary {
-            verdict: Ok,
-            conflicts,
-            holds: holds.iter().map(|id| ("web1".to_owned(), (*id).to_owned())).collect(),
-            ..StatusSummary::default()
+        let summary = |conflicts, holds: &[&str]| {
+            let holds = holds.iter().map(|id| ("web1".to_owned(), (*id).to_owned())).collect();
+            StatusSummary::from(StoredSummary { conflicts, holds, ..StoredSummary::default() })
         };
         let before = summary(2, &["a"]);
         assert!(summary(1, &[]).events_since(&before).is_empty());
