@@ -44,7 +44,13 @@ fn the_unit_says_nothing_that_systemd_does_not_know() {
     if lacks(&["systemd-analyze"]) {
         return;
     }
-    for unit in ["pickboxd.service", "pickbox-hooks.service", "pickbox-own@.service"] {
+    for unit in [
+        "pickboxd.service",
+        "pickbox-hooks.service",
+        "pickbox-hook-check.service",
+        "pickbox-hook-check.timer",
+        "pickbox-own@.service",
+    ] {
         let output = analyze(&["verify"], &packaging(unit));
         let told = text(&output.stderr);
         // It looks whether the program is there too, which it is not on the machine that builds it.

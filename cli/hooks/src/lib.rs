@@ -6,7 +6,8 @@
 //! For each hook, a `follower` adds the changes of its path to a `backlog`, which decides when a run is due. The
 //! `worker` then makes an `attempt`: it waits for the folder, copies the tree (`live_link`), checks it, takes its
 //! `turn` and runs the command (`launcher`). The `journal` stores the result and reports it to the daemon.
-//! A hook that cannot be started is reported as `invalid`. A hook that follows the status sends `alerts`.
+//! A hook that cannot be started is reported as `invalid`, and one without a runner as `unstarted`. A hook that
+//! follows the status sends `alerts`.
 
 mod alerts;
 mod attempt;
@@ -34,6 +35,7 @@ mod settled;
 pub mod state_directory;
 mod tree_copy;
 mod turn;
+pub mod unstarted;
 mod worker;
 
 pub use self::route::Route;

@@ -106,6 +106,12 @@ impl HookStateDirectory {
         }
     }
 
+    /// Whether a process runs the hook. Unlike [`Self::try_lock`], it creates nothing.
+    pub(super) fn is_locked(&self) -> bool {
+        let file = self.open().and_then(|it| it.file());
+        file.is_ok_and(|it| matches!(it.try_lock_shared(), Err(TryLockError::WouldBlock)))
+    }
+
     fn open(&self) -> io::Result<Directory> {
         Directory::open(&self.0)?.require_own()
     }
@@ -221,7 +227,9 @@ mod tests {
     fn only_one_process_runs_a_hook() {
         let top = tempfile::tempdir().unwrap();
         let directory = HookStateDirectory(top.path().join("a/b"));
+        assert!(!directory.is_locked() && !directory.0.exists());
         let first = directory.try_lock().unwrap();
+        assert!(directory.is_locked());
         assert!(first.is_some() && directory.try_lock().unwrap().is_none());
     }
 }

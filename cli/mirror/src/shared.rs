@@ -45,6 +45,8 @@ pub(super) struct BoardState {
     /// The requests that wait for the next tree.
     pub(super) parked: VecDeque<(ParkedRequest, Ticket)>,
     pub(super) hooks: HookList,
+    /// When this run began, in seconds since 1970.
+    pub(super) started: u64,
     pub(super) replaced: ReplacedFiles,
 }
 
@@ -73,6 +75,7 @@ impl MirrorBoard {
         let hooks = HookList::open(state_dir, clock::now());
         Self(Arc::new(Mutex::new(BoardState {
             hooks,
+            started: clock::wall().as_secs(),
             replaced: replaced.clone(),
             ..BoardState::default()
         })))

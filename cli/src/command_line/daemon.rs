@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use pickbox_daemon::{accounts, start};
+use pickbox_hooks::unstarted;
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::settings::options::DaemonArguments;
 use pickbox_host::text::{output, words};
@@ -19,6 +20,10 @@ pub(crate) fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
     }
     if stop_order::is_asked_for(&words) {
         return stop_order::serve();
+    }
+    if unstarted::is_asked_for(&words) {
+        unstarted::announce();
+        return ExitCode::SUCCESS;
     }
     run(&["pickboxd"], &words::split(words.into_iter())).unwrap_or_else(|error| {
         output::say(format_args!("pickboxd: {error}"));

@@ -11,6 +11,7 @@ use pickbox_admin::client::{Address, Target};
 use pickbox_admin::{ClusterVerdict, StatusReport};
 use pickbox_client::ask::{ask, fetch_status, parse};
 use pickbox_client::{Session, SharedFlags};
+use pickbox_hooks::unstarted;
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::installed;
 use pickbox_host::installed::mirrors::InstalledMirror;
@@ -44,6 +45,7 @@ pub(crate) fn exit_of(verdict: ClusterVerdict) -> Exit {
 
 pub(crate) fn status(shared: &SharedFlags) -> Result<Exit, CliError> {
     let session = Session::choose(shared, &[])?;
+    unstarted::announce();
     let shows_all = session.is_default(shared) && !shared.json;
     let nodes = if shows_all { installed::installed_nodes() } else { Vec::new() };
     let report_of =
@@ -61,7 +63,7 @@ pub(crate) fn status(shared: &SharedFlags) -> Result<Exit, CliError> {
     if !shared.json {
         show_text(&for_people(&report, &adviser))?;
     } else if report.version == VERSION {
-        show_json(&report)?;
+        show_json(&report.as_json())?;
     } else {
         // Another version has other fields, which must pass as they are.
         show_text(&format!("{answer}\n"))?;

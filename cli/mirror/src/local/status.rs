@@ -62,7 +62,7 @@ pub(super) fn report(
         unservable: None,
         counters: BTreeMap::new(),
         histograms: BTreeMap::new(),
-        process: ProcessReport::default(),
+        process: ProcessReport { started: state.started, ..ProcessReport::default() },
         data_dir: folder.to_str().map(str::to_owned),
         state_dir: state_dir.to_str().map(str::to_owned),
         transfers: Vec::new(),

@@ -10,6 +10,7 @@ use pickbox_client::{Session, SharedFlags, physical};
 use pickbox_hooks::definition::{HookDefinition, path_word};
 use pickbox_hooks::management::flags_of;
 use pickbox_hooks::registry::{HookFiles, HookRegistry, target_of};
+use pickbox_hooks::unstarted;
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::installed::installed_nodes;
 use pickbox_host::installed::undone::undone_folders;
@@ -42,6 +43,7 @@ struct ListedHook {
 pub(super) fn list(shared: &SharedFlags) -> Result<Exit, CliError> {
     let session = Session::choose(shared, &[])?;
     let mut local = local_definitions()?;
+    unstarted::announce();
     let mut folders: Vec<(Option<PathBuf>, Target)> = Vec::new();
     if session.is_default(shared) {
         let installed = installed_nodes();

@@ -14,8 +14,8 @@ use pickbox_admin::status::Role;
 use pickbox_admin::{Code, StatusReport};
 use pickbox_client::StatusPoll;
 use pickbox_client::services::fetch_rules;
-use pickbox_hooks::Route;
 use pickbox_hooks::recipients::defined_hooks;
+use pickbox_hooks::{Route, unstarted};
 use pickbox_host::exit::CliError;
 use pickbox_host::text::output::say;
 use pickbox_raft::clock;
@@ -46,6 +46,7 @@ enum HookProgress {
 }
 
 pub(crate) fn wait(target: &Target, goal: &HookGoal, until: Instant) -> Result<(), CliError> {
+    unstarted::announce();
     let (started, index) = (clock::now(), goal.index);
     let until = until.max(started + SHORTEST);
     let (mut poll, defined) = (StatusPoll::new(target, Some(until)), owed_hooks(target, goal));
@@ -211,7 +212,10 @@ fn is_behind(node: &NodeReport, hook: &HookStatus, goal: &HookGoal) -> bool {
         }
         HookTrigger::Status => {
             let is_missing = node.vitals.iter().any(|it| it.missing_hooks.contains(&hook.name));
-            goal.below.is_root() && (is_missing || hook.state == HookState::Stopped)
+            // Once a runner has it, it is pending only after a failure.
+            let awaits_runner = hook.state == HookState::Pending && hook.failure.is_none();
+            goal.below.is_root()
+                && (is_missing || awaits_runner || hook.state == HookState::Stopped)
         }
     }
 }
@@ -353,6 +357,14 @@ mod tests {
         assert!(
             matches!(judged(&nodes, Scope::Here, ""), HookProgress::Failed(lines) if lines.len() == 1)
         );
+    }
+
+    #[test]
+    fn an_alert_that_no_runner_has_started_is_waited_for() {
+        let alert = |state| HookStatus { trigger: HookTrigger::Status, state, ..hook(0, None) };
+        let progress = |state| judged(&nodes(vec![alert(state)]), Scope::All, "");
+        assert!(matches!(progress(HookState::Pending), HookProgress::Behind(_)));
+        assert_eq!(progress(HookState::Idle), HookProgress::Done);
     }
 
     #[test]
