@@ -144,8 +144,12 @@ pub fn is_query(line: &str) -> bool {
 struct View {
     /// Whether the client may see names.
     entrusted: bool,
-    #[serde(flatten)]
+    #[serde(flatten, serialize_with = "write_report")]
     report: StatusReport,
+}
+
+fn write_report<S: serde::Serializer>(report: &StatusReport, out: S) -> Result<S::Ok, S::Error> {
+    report.as_json().serialize(out)
 }
 
 /// The beginning of a version.
