@@ -6,6 +6,7 @@ use std::process::Child;
 use pickbox_tests::cluster::{Browser, Cluster, HookRunner, free_pair};
 use pickbox_tests::needs::lacks;
 
+use super::pinned::{fill, serve, work};
 use super::services::{await_service, own, stop};
 use crate::locks::{await_file, finish, start};
 
@@ -147,6 +148,100 @@ fn a_host_without_a_majority_speaks_for_itself() {
         runners[node].start();
     }
     assert_eq!(await_mail(&cluster, "once", ": OK (was NO-QUORUM)").len(), 2);
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_mass_deletion_in_a_service_is_an_alert_in_both_forms() {
+    let cluster = Cluster::start_with(3, &["--hold-deletes=25,1"]);
+    let writer = serve(&cluster, 1);
+    work(&cluster, 1, &fill("many"));
+    let standby = serve(&cluster, 0);
+    await_service(&cluster, "node2", &["node1"]);
+    let _runners = [alert(&cluster, 0, "once", &ONCE), alert(&cluster, 2, "each", &[])];
+    work(&cluster, 1, &format!("mv many {}", cluster.root().join("gone").display()));
+    for name in ["once", "each"] {
+        let all = await_mail(&cluster, name, "DEGRADED (was OK), new hold");
+        assert!(all.concat().contains("the cut before it is pinned"), "{all:#?}");
+    }
+    stop(standby);
+    stop(writer);
+}
+
+/// Kills node2, and node3 with the service, so that node1 has no majority.
+fn lose_majority(cluster: &mut Cluster, [_, second, third]: &mut [Child; 3]) {
+    cluster.kill(1);
+    crash(cluster, third);
+    second.kill().unwrap();
+    second.wait().unwrap();
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_host_without_a_majority_does_not_say_that_the_service_runs() {
+    let mut cluster = Cluster::start(3);
+    let mut owners = service(&cluster, "");
+    let _runner = alert(&cluster, 0, "once", &ONCE);
+    lose_majority(&mut cluster, &mut owners);
+    let mail = await_mail(&cluster, "once", "NO-QUORUM").pop().unwrap();
+    assert!(mail.starts_with("Service app may be down; Pickbox "), "{mail}");
+    let (before, _) = mail.split_once("`pickbox recover --folder ").unwrap();
+    assert!(before.contains("Only if you have made sure that the missing hosts"), "{mail}");
+
+    for command in [&["status"][..], &["service", "list"]] {
+        let (text, _) = cluster.pickbox(0, command);
+        assert!(text.contains("app may be down: its state is unknown"), "{text}");
+        assert!(!text.contains("runs on") && !text.contains("  running"), "{text}");
+        let (json, _) = cluster.pickbox(0, &[command, &["--json"]].concat());
+        assert!(json.contains("no-majority") && !json.contains(r#""running""#), "{json}");
+    }
+    let metrics = cluster.daemon(0).monitor("/metrics", "").unwrap().body;
+    for line in [r#"running{member="node3""#, r#"standby{member="node1""#] {
+        assert!(metrics.contains(&format!(r#"pickbox_service_{line},directory="app"}} 0"#)));
+    }
+    owners[0].kill().unwrap();
+    owners[0].wait().unwrap();
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn the_dashboard_offers_no_move_of_a_service_whose_state_is_unknown() {
+    if lacks(&["chromedriver"]) {
+        return;
+    }
+    let (port, _) = free_pair();
+    let mut cluster = Cluster::start_with(3, &[&format!("--dashboard-port={port}")]);
+    let mut owners = service(&cluster, "--check true");
+    let browser = Browser::start(&[]);
+    let shows = |state: &str, offers_move: bool| {
+        browser.await_that(&format!(
+            "document.querySelector('#writers .badge')?.textContent === '{state}' \
+             && document.body.innerText.includes('Move to') === {offers_move}"
+        ));
+    };
+    browser.open(&format!("http://localhost:{port}/"));
+    shows("running", true);
+
+    // The page itself loses its daemon, and finds it again.
+    let _ =
+        browser.run("window.realFetch = fetch; window.fetch = () => Promise.reject(new Error())");
+    shows("unknown", false);
+    let _ = browser.run("window.fetch = realFetch");
+    shows("running", true);
+
+    lose_majority(&mut cluster, &mut owners);
+    browser.await_text("Service app may be down");
+    shows("unknown", false);
+    browser.picture("service-unknown-overview");
+    browser.await_that("(document.querySelector('a[href^=\"#/service\"]').click(), true)");
+    browser.await_text("Its state is unknown, because node1 reaches no majority");
+    browser.picture("service-unknown");
+    let page = browser.text();
+    for words in ["running", "Runs on", "passes", "Move to"] {
+        assert!(!page.contains(words), "{page}");
+    }
+    owners[0].kill().unwrap();
+    owners[0].wait().unwrap();
 }
 
 #[test]

@@ -37,3 +37,21 @@ fn an_alert_for_all_folders_names_each_one_also_a_later_one() {
         host.says(&format!("pickbox hook list --folder {folder}"), 0, "There are no hooks");
     }
 }
+
+#[test]
+#[ignore = "needs built daemons: make test-hosts"]
+fn a_restored_hook_is_missed_only_in_its_own_folders() {
+    let Some(mut host) = TwoFolders::start() else { return };
+    host.must("mkdir -p /etc/pickbox/hooks; cd /etc/pickbox/hooks");
+    host.must(
+        r#"printf '%s\n' 'folder = "/srv/shared"' 'on = "."' 'command = ["true"]' >one.toml"#,
+    );
+    host.must(
+        r#"printf '%s\n' 'on-status = true' 'all-folders = true' 'command = ["true"]' >all.toml"#,
+    );
+    host.must("cd /; pickboxd --announce-hooks");
+    // This user cannot read the hooks, so the daemons must know them by now.
+    host.must("stopped() { as_user pickbox status --folder $1 | grep \"hook $2 is stopped\"; }");
+    host.must("await stopped shared one; await stopped shared all; await stopped html all");
+    assert!(!host.says("pickbox status --folder html", 1, "hook all").contains("hook one"));
+}

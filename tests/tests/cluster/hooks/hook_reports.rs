@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use pickbox_tests::cluster::{Cluster, OpenFile};
+use pickbox_tests::cluster::{Cluster, HookRunner, OpenFile, daemon_program};
 use serde_json::{Value, json};
 
 /// Reports the hook `nginx` on `conf`.
@@ -82,7 +82,7 @@ fn a_stuck_file_elsewhere_fails_neither_a_flush_nor_a_wait_for_a_path() {
 #[ignore = "needs built daemons: make test-cluster"]
 fn sync_waits_for_a_hook_that_was_written_by_hand_and_never_started() {
     let cluster = Cluster::start(1);
-    let mut runner = pickbox_tests::cluster::HookRunner::new(&cluster, 0);
+    let mut runner = HookRunner::new(&cluster, 0);
     let (folder, address) = (cluster.folder(0).display(), runner.address().to_owned());
     std::fs::create_dir(runner.directory()).unwrap();
     let text =
@@ -98,4 +98,42 @@ fn sync_waits_for_a_hook_that_was_written_by_hand_and_never_started() {
     assert!(failure.contains("hook site is pending, and has not succeeded yet"), "{failure}");
     runner.start();
     assert!(sync(runner.command(), "60").status.success());
+}
+
+/// The runner's directory gets files as a backup would bring them: no command has announced them.
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_hook_that_no_runner_starts_becomes_a_problem_on_every_host() {
+    let cluster = Cluster::start(2);
+    let mut runner = HookRunner::new(&cluster, 1);
+    let start =
+        format!("folder = '{}'\naddr = '{}'\n", cluster.folder(1).display(), runner.address());
+    fs::create_dir(runner.directory()).unwrap();
+    let restore = |file: &str, rest: &str| {
+        let text = format!("{start}command = ['/bin/true']\n{rest}\n");
+        fs::write(runner.directory().join(file), text).unwrap();
+    };
+    restore("site.toml", "on = '.'");
+    restore("page.toml", "on-status = true");
+    restore("broken.toml", "mistake = 1");
+    restore("off.toml.disabled", "on = '.'");
+    restore(".off.toml", "on = '.'");
+
+    // What the timer runs.
+    let mut check = Command::new(daemon_program());
+    check.arg("--announce-hooks").env("PICKBOX_HOOKS", runner.directory());
+    assert!(check.status().unwrap().success());
+    restore("late.toml", "on = '.'");
+    runner.command().args(["status", "--addr", runner.address()]).output().unwrap();
+
+    let stopped = ["broken", "late", "page", "site"]
+        .map(|name| format!("hook-stopped,member=node2,hook={name}"));
+    cluster.await_problems(&[0, 1], &stopped.each_ref().map(String::as_str));
+    let failures = ["node2: hook site is stopped", "node2: hook page is stopped"];
+    cluster.assert_prints(0, &["sync", "--hooks"], 1, &failures);
+
+    assert_eq!(runner.hook(&["remove", "broken"]).1, Some(0));
+    runner.start();
+    cluster.await_problems(&[0, 1], &[]);
+    cluster.assert_prints(0, &["sync", "--hooks"], 0, &[]);
 }
