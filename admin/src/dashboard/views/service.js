@@ -26,7 +26,7 @@ function figures(writer, { conditions }, doubt) {
     Cuts: cutWords({ ...writer, unsent_ms: null }),
     Lag: writer.is_running && typeof writer.unsent_ms === 'number' ? `${(writer.unsent_ms / 1000).toFixed(1)} s` : '–',
   };
-  const unknown = doubt && notice(`This service may be down. Its state is unknown, because ${doubt.text}.`);
+  const unknown = doubt && make('p', { class: 'notice', 'data-tone': 'bad' }, `This service may be down. Its state is unknown, because ${doubt.text}.`);
   return make('div', { class: 'card stack' }, unknown, facts(values, 'figures'), ailment && notice(...withCode(`On ${writer.writer}, ${harmless(ailment.text)}.`)));
 }
 
