@@ -129,12 +129,12 @@ fn stream(
 
 fn json_line(report: &StatusReport, rates: Rates) -> Result<String, CliError> {
     #[derive(Serialize)]
-    struct Line<'a> {
+    struct Line<R> {
         #[serde(flatten)]
-        report: &'a StatusReport,
+        report: R,
         rates: Rates,
     }
-    let line = json::line(&Line { report, rates });
+    let line = json::line(&Line { report: report.as_json(), rates });
     line.map(|line| line + "\n").map_err(|error| CliError::Answer(error.to_string()))
 }
 
