@@ -294,9 +294,11 @@ test-replace: $(if $(PACKAGE),,build) ## add, replace and restore Debian contain
 test-service-add: $(if $(PACKAGE),,build) ## add and remove services on Debian containers, with interruptions, and then remove the package; needs root
 	tests/system/service-add "$(DEB)" $(dir $(BIN))service-add
 
-.PHONY: test-service-parts
+.PHONY: test-service-parts test-service-restore
 test-service-parts: $(if $(PACKAGE),,build) ## add, kill, move, cut off, reinstall and remove Debian's own servers and a Compose project on containers (CASES=postgresql); needs root
 	tests/system/service-parts "$(DEB)" $(dir $(BIN))service-parts $(CASES)
+test-service-restore: $(if $(PACKAGE),,build) ## restore Debian's MariaDB by each of its names, in each layout of a service; needs root
+	tests/system/service-parts "$(DEB)" $(dir $(BIN))service-parts restores
 
 test-gitea: $(if $(PACKAGE),,build) ## give Gitea standbys on Debian containers, then reboot, upgrade and disconnect them (ROUNDS=10); needs root, and micromamba or GITEA=PROGRAM
 	ROUNDS=$(ROUNDS) GITEA=$(GITEA) tests/system/gitea "$(DEB)" $(dir $(BIN))gitea

@@ -60,6 +60,11 @@ impl Folders {
         self.installed.iter().map(LocalFolder::from).chain(mirrors)
     }
 
+    /// The folders that `pickbox setup` has made, without mirrors.
+    pub(super) fn installed(&self) -> impl Iterator<Item = LocalFolder> {
+        self.installed.iter().map(LocalFolder::from)
+    }
+
     /// The mirror of a host that has nothing else.
     pub(super) fn only_mirror(&self) -> Option<LocalFolder> {
         let ([], [mirror]) = (self.installed.as_slice(), self.mirrors.as_slice()) else {

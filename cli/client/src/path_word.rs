@@ -37,6 +37,11 @@ impl PathWord {
         self.0.is_absolute()
     }
 
+    /// Whether it has no name at all, like `.`.
+    pub(super) fn is_dot(&self) -> bool {
+        self.0.as_os_str().is_empty()
+    }
+
     /// Whether it can lead out of the working directory.
     pub(super) fn can_leave(&self) -> bool {
         self.is_absolute() || self.0.components().any(|part| part == Component::ParentDir)

@@ -5,14 +5,14 @@ use pickbox_client::SharedFlags;
 use pickbox_host::exit::{CliError, Exit};
 
 use crate::shared::holds::pins::ServicePin;
-use crate::shared::holds::{decide, folder_of_hold, which};
+use crate::shared::holds::{choose, decide};
 
 /// Approve held deletions or overwrites, so that all hosts get them. You can run this on any host. For a service, it
 /// releases the pinned cut, the consistent copy of its data that was kept.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "approve")]
 pub(crate) struct ApproveArguments {
-    /// the id that `pickbox held` shows, such as web3-1
+    /// the id that `pickbox held` shows, such as web3-1, or a service with one pinned cut
     #[argh(positional)]
     id: Option<String>,
 
@@ -25,7 +25,7 @@ pub(crate) fn approve(
     arguments: &ApproveArguments,
     shared: &SharedFlags,
 ) -> Result<Exit, CliError> {
-    let choice = which("approve", arguments.id.as_deref(), arguments.all)?;
-    let session = folder_of_hold(shared, choice)?;
+    let (session, choice) = choose(shared, "approve", arguments.id.as_deref(), arguments.all)?;
+    let choice = choice.as_str();
     decide(&session, "APPROVE", choice, &ServicePin::chosen(&session, choice)?, shared)
 }

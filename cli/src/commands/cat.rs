@@ -7,7 +7,7 @@ use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::path_text::last_argument;
 use pickbox_client::ask::{Output, ask_ok, freshness, parse, read_prefix};
-use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_client::{Access, Session, SharedFlags, mounted_file};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::show;
 use pickbox_store::contents::hasher::Hasher;
@@ -60,6 +60,7 @@ pub(crate) fn cat(arguments: &CatArguments, shared: &SharedFlags) -> Result<Exit
         }
     };
     let freshness = freshness(arguments.local);
+    let word = &mounted_file(shared, word, freshness)?;
     let session = Session::open(shared, &[word])?;
     let written = session.written(word, Access::Read(freshness))?;
     let path = session.follow(&written, Access::ReadAt(Index::new(index), freshness))?.path;

@@ -8,7 +8,7 @@ use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::duration::seconds;
 
 use crate::shared::waiting::{
-    TIMEOUT_SECONDS, flush_with_progress, in_folder, show_index, warn_if_absent,
+    TIMEOUT_SECONDS, awaited_word, flush_with_progress, in_folder, show_index, warn_if_absent,
 };
 
 /// Wait until the cluster has this host's changes. The command returns when every change made in this host's folder
@@ -17,7 +17,7 @@ use crate::shared::waiting::{
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "flush")]
 pub(crate) struct FlushArguments {
-    /// wait only for this file or directory, which need not exist (default: the whole folder)
+    /// wait only for this file or directory, which need not exist, or for this service (default: the whole folder)
     #[argh(positional)]
     path: Option<String>,
 
@@ -28,6 +28,7 @@ pub(crate) struct FlushArguments {
 
 pub(crate) fn flush(arguments: &FlushArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     let FlushArguments { path, timeout } = arguments;
+    let path = awaited_word(shared, path.as_deref())?;
     let session = Session::choose(shared, path.as_deref().as_slice())?;
     let (index, _) = in_folder(&session, shared, path.as_deref(), |session, below| {
         flush_with_progress(session.target(), below, Duration::from_secs(*timeout))

@@ -8,7 +8,7 @@ use pickbox_admin::node::Freshness;
 use pickbox_admin::node_report::{NodeReport, Reached};
 use pickbox_admin::table::bytes_words;
 use pickbox_client::ask::{Output, ask_ok, fetch_status, parse, path_argument};
-use pickbox_client::{Access, Session, SharedFlags, StatusPoll};
+use pickbox_client::{Access, Session, SharedFlags, StatusPoll, service_or_path};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::duration::seconds;
 use pickbox_host::text::output::{harmless, say, show_json, show_text};
@@ -30,7 +30,7 @@ const TIMEOUT_SECONDS: u64 = 30;
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "forget")]
 pub(crate) struct ForgetArguments {
-    /// a path in the folder, also one that was deleted or renamed
+    /// a path in the folder, also one that was deleted or renamed, or a service
     #[argh(positional)]
     path: String,
 
@@ -79,9 +79,9 @@ impl NodeResult {
 }
 
 pub(crate) fn forget(arguments: &ForgetArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
-    let session = Session::open(shared, &[&arguments.path])?;
-    let followed =
-        session.follow(&session.written(&arguments.path, Access::Revert)?, Access::Revert)?;
+    let word = &service_or_path(shared, &arguments.path, Access::Revert)?;
+    let session = Session::open(shared, &[word])?;
+    let followed = session.follow(&session.written(word, Access::Revert)?, Access::Revert)?;
     let path = followed.path;
     // The edit that replaced the secret may be only a moment old.
     flush_first(&session, "versions that this folder has just replaced may stay")?;

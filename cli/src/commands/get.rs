@@ -7,14 +7,15 @@ use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::files::client::{FileError, Opened};
 use pickbox_client::ask::freshness;
 use pickbox_client::moment::AtArgument;
-use pickbox_client::{Access, Session, SharedFlags, failed};
+use pickbox_client::{Access, Session, SharedFlags, failed, mounted_file};
 use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::files::Output;
 use pickbox_host::text::output::{Progress, StandardOutput};
+use pickbox_raft::terminal::shell_path;
 use serde::Serialize;
 
 use crate::shared::file_requests::show_json;
 use crate::shared::history::look::PastFile;
-use crate::shared::local_files;
 
 /// Print the content of a file as the cluster has it. The output is complete only if the exit code is 0.
 /// --json needs -o, and prints the version, size and SHA-256.
@@ -29,7 +30,7 @@ pub(crate) struct GetArguments {
     #[argh(option, arg_name = "moment")]
     at: Option<AtArgument>,
 
-    /// write to this local file, which is replaced only once the content is complete
+    /// write to this local file, which is replaced only once the content is complete; a symlink is followed
     #[argh(option, short = 'o', arg_name = "file")]
     output: Option<PathBuf>,
 
@@ -54,8 +55,10 @@ pub(crate) fn get(arguments: &GetArguments, shared: &SharedFlags) -> Result<Exit
             "--json needs -o FILE, since the content would go to standard output too.".into(),
         ));
     }
-    let session = Session::open(shared, &[&arguments.path])?;
-    let (word, freshness, mut node) = (&arguments.path, freshness(*local), session.client()?);
+    let freshness = freshness(*local);
+    let word = &mounted_file(shared, &arguments.path, freshness)?;
+    let session = Session::open(shared, &[word])?;
+    let mut node = session.client()?;
     let past = at.as_ref().map(|at| PastFile::find(&session, &mut node, word, at, freshness));
     let past = past.transpose()?;
     let path = match &past {
@@ -79,9 +82,10 @@ pub(crate) fn get(arguments: &GetArguments, shared: &SharedFlags) -> Result<Exit
             other => other.map_err(|error| failed(session.target(), error))?,
         },
         Some(file) => {
-            let mut target = local_files::Target::create(file)?;
+            let cannot_write = || CliError::local(format!("Cannot write {}", shell_path(file)));
+            let mut target = Output::open(file).map_err(cannot_write())?;
             let got = fetch(&mut target).map_err(|error| failed(session.target(), error))?;
-            target.finish()?;
+            target.finish().map_err(cannot_write())?;
             got
         }
     };

@@ -12,9 +12,7 @@ use serde::Serialize;
 
 use crate::shared::folder_failure;
 use crate::shared::holds::pins::ServicePin;
-use crate::shared::holds::{
-    HoldList, all_paths, exemption, folder_of_hold, own_holds, path_lines, which,
-};
+use crate::shared::holds::{HoldList, all_paths, choose, exemption, own_holds, path_lines};
 
 /// List the mass deletions and overwrites that await your decision. A host holds them back until you run `pickbox
 /// approve` or `pickbox reject`. The list covers all hosts, but the exit code is 1 only if the host that you ask
@@ -28,7 +26,7 @@ pub(crate) struct HeldArguments {
     #[argh(switch)]
     all: bool,
 
-    /// list all files of the hold with this id, such as web3-1
+    /// list all files of the hold with this id, such as web3-1, or of the pinned cut of this service
     #[argh(option, arg_name = "id")]
     files: Option<String>,
 }
@@ -75,7 +73,7 @@ impl<'a> FolderHolds<'a> {
 
 pub(crate) fn held(arguments: &HeldArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     if let Some(id) = &arguments.files {
-        return show_files(which("held --files", Some(id), false)?, shared).map(|()| Exit::Ok);
+        return show_files(id, shared).map(|()| Exit::Ok);
     }
     let folders = HostFolders::of(shared, &[])?;
     let Some(session) = folders.single() else { return of_all(&folders, arguments, shared) };
@@ -91,9 +89,9 @@ pub(crate) fn held(arguments: &HeldArguments, shared: &SharedFlags) -> Result<Ex
     Ok(if holds.is_clear { Exit::Ok } else { Exit::Failed })
 }
 
-fn show_files(id: &str, shared: &SharedFlags) -> Result<(), CliError> {
-    let session = folder_of_hold(shared, id)?;
-    let paths = match ServicePin::all(&session)?.iter().find(|it| it.has_id(id)) {
+fn show_files(word: &str, shared: &SharedFlags) -> Result<(), CliError> {
+    let (session, id) = choose(shared, "held --files", Some(word), false)?;
+    let paths = match ServicePin::all(&session)?.iter().find(|it| it.has_id(&id)) {
         Some(pin) => pin.files(&session)?,
         None => all_paths(&session, &format!("HELD FILES {id}"))?,
     };

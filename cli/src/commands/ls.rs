@@ -4,7 +4,7 @@ use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::files::{EntryReport, NamedEntry};
 use pickbox_client::ask::freshness;
 use pickbox_client::moment::AtArgument;
-use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_client::{Access, Session, SharedFlags, service_or_path};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{show, table};
 use pickbox_store::name::Name;
@@ -16,7 +16,7 @@ use crate::shared::history::look::list_at;
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "ls")]
 pub(crate) struct ListArguments {
-    /// a directory in the folder (default: the top of the folder)
+    /// a directory in the folder, or a service (default: the top of the folder)
     #[argh(positional, default = "String::from(\".\")")]
     path: String,
 
@@ -34,19 +34,19 @@ pub(crate) struct ListArguments {
 }
 
 pub(crate) fn list(arguments: &ListArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
-    let session = Session::open(shared, &[&arguments.path])?;
+    let word = &service_or_path(shared, &arguments.path, Access::Read(freshness(arguments.local)))?;
+    let session = Session::open(shared, &[word])?;
     let show_entries = |entries: &[&NamedEntry]| {
         let names = entries.iter().map(|entry| entry.name.to_string() + "\n");
         show(if arguments.long { long(entries) } else { names.collect() }.as_bytes())
     };
     if let Some(at) = &arguments.at {
-        list_at(&session, &arguments.path, at, freshness(arguments.local), |page| {
+        list_at(&session, word, at, freshness(arguments.local), |page| {
             if shared.json { show_json(page).map(drop) } else { show_entries(&page.entries()) }
         })?;
         return Ok(Exit::Ok);
     }
-    let path =
-        session.path(&format!("{}/", arguments.path), Access::Read(freshness(arguments.local)))?;
+    let path = session.path(&format!("{word}/"), Access::Read(freshness(arguments.local)))?;
     let mut node = session.client()?;
     let (mut after, freshness) = (None, freshness(arguments.local));
     loop {

@@ -7,15 +7,15 @@ use pickbox_host::text::output::say;
 
 use super::restore::restore_pinned;
 use crate::shared::holds::pins::ServicePin;
-use crate::shared::holds::{decide, folder_of_hold, own_holds, which};
+use crate::shared::holds::{choose, decide, own_holds};
 
 /// Reject held deletions or overwrites, and bring the files back. The cluster's versions are restored on the host
 /// that holds the changes. You can run this on any host. For the pinned cut of a service, its whole directory
-/// returns to that cut.
+/// returns to that cut. That discards everything that the service has written since, and the command first lists it.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "reject")]
 pub(crate) struct RejectArguments {
-    /// the id that `pickbox held` shows, such as web3-1
+    /// the id that `pickbox held` shows, such as web3-1, or a service with one pinned cut
     #[argh(positional)]
     id: Option<String>,
 
@@ -25,8 +25,8 @@ pub(crate) struct RejectArguments {
 }
 
 pub(crate) fn reject(arguments: &RejectArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
-    let choice = which("reject", arguments.id.as_deref(), arguments.all)?;
-    let session = folder_of_hold(shared, choice)?;
+    let (session, choice) = choose(shared, "reject", arguments.id.as_deref(), arguments.all)?;
+    let choice = choice.as_str();
     let pins = ServicePin::chosen(&session, choice)?;
     let Some(pin) = pins.first() else { return decide(&session, "REJECT", choice, &[], shared) };
     if !pin.has_id(choice) {
@@ -34,7 +34,7 @@ pub(crate) fn reject(arguments: &RejectArguments, shared: &SharedFlags) -> Resul
             decide(&session, "REJECT", choice, &[], shared)?;
         }
         return Err(CliError::Cluster(format!(
-            "--all leaves out the pinned cut of a service, because a return to it also takes back all later work. \
+            "--all leaves out the pinned cut of a service, because a return to it also discards all later writes. \
              Run `pickbox reject {}` for that.",
             pin.cut.id
         )));

@@ -9,7 +9,8 @@ use pickbox_admin::files::client::NoPast;
 use pickbox_admin::node::Freshness;
 use pickbox_client::ask::fetch_status;
 use pickbox_client::moment::AtArgument;
-use pickbox_client::{Access, NodeClient, Session, SharedFlags, WrittenPath};
+use pickbox_client::service_parts::ServicePart;
+use pickbox_client::{Access, NodeClient, Session, SharedFlags, WrittenPath, service_or_path};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::say;
 use pickbox_store::files::Index;
@@ -31,10 +32,13 @@ use crate::shared::revert::services::cuts::{CutServices, say_loss};
 /// With --at, names, contents, modes and owners return to that moment, and files that were added later stay unless
 /// you pass --exact. Without a moment, a file returns to its previous version, and in a directory the most recent
 /// group of deletions is undone, such as one `rm -r`.
+#[doc = "\n\n"]
+/// A service with cuts returns to a whole cut, as with --exact. Pass its name, or its only data directory. If it has
+/// several, one of them is restored alone only if no later files would stay in it, or with --exact or --keep-later.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "restore")]
 pub(crate) struct RestoreArguments {
-    /// a file or directory, or PATH@INDEX with an index that `pickbox log` shows
+    /// a file, a directory or a service, or PATH@INDEX with an index that `pickbox log` shows
     #[argh(positional)]
     path: String,
 
@@ -45,6 +49,10 @@ pub(crate) struct RestoreArguments {
     /// also remove the files that were added after that moment
     #[argh(switch)]
     exact: bool,
+
+    /// keep those files even in one of the several data directories of a service
+    #[argh(switch)]
+    keep_later: bool,
 
     /// only list what would be restored and what would be left as it is
     #[argh(switch)]
@@ -83,22 +91,22 @@ pub(super) fn restore_pinned(
     pin: &ServicePin,
     shared: &SharedFlags,
 ) -> Result<Exit, CliError> {
-    let (path, id) = (session.argument(&pin.directory), &pin.cut.id);
     let arguments = RestoreArguments {
-        path,
-        at: Some(format!("@{id}")),
+        path: session.argument(&pin.directory),
+        at: Some(format!("@{}", pin.cut.id)),
         exact: true,
+        keep_later: false,
         dry_run: false,
         brief: true,
     };
-    carry_out(&arguments, shared, Some(format!("reject {id}")))
+    carry_out(&arguments, shared, Some(pin))
 }
 
-/// `on_behalf_of` is the command that the user has to repeat, if that is no `restore`.
+/// With a `rejected` pin, the command that the user has run, and may have to repeat, is `reject`.
 fn carry_out(
     arguments: &RestoreArguments,
     shared: &SharedFlags,
-    on_behalf_of: Option<String>,
+    rejected: Option<&ServicePin>,
 ) -> Result<Exit, CliError> {
     let (word, at) = meant(&arguments.path, arguments.at.as_deref())?;
     if arguments.exact && at.is_none() {
@@ -106,10 +114,14 @@ fn carry_out(
             "--exact needs a moment. Pass --at, or PATH@INDEX.".to_owned(),
         ));
     }
+    if arguments.exact && arguments.keep_later {
+        return Err(CliError::Usage("Pass either --exact or --keep-later, not both.".to_owned()));
+    }
+    let moment = arguments.at.as_deref().or(arguments.path.get(word.len()..)).unwrap_or_default();
+    let word = &service_or_path(shared, word, Access::Revert)?;
     let session = &Session::open(shared, &[word])?;
     let written = session.written(word, Access::Revert)?;
     let (path, mut node) = (session.follow(&written, Access::Revert)?.path, session.client()?);
-    let moment = arguments.at.as_deref().or(arguments.path.get(word.len()..)).unwrap_or_default();
     let verb = if arguments.exact { "restore --exact" } else { "restore" };
     let job =
         JobRun::begin((session, shared), &mut node, &path, &[verb, &path.to_string(), moment])?;
@@ -149,8 +161,14 @@ fn carry_out(
         "Nothing to restore in {}: no file differs from that version.",
         session.folder_name()
     );
-    let command =
-        on_behalf_of.unwrap_or_else(|| format!("restore {}{suffix}", session.word(&path)));
+    let command = if let Some(pin) = rejected {
+        let cut = At::Index(pin.cut.index);
+        say_loss(&mut node, &path, &cut, &cut)?;
+        say(pin.loss_words(&job, session, &plan));
+        format!("reject {}", pin.cut.id)
+    } else {
+        format!("restore {}{suffix}", session.word(&path))
+    };
     job.finish(
         &mut node,
         plan,
@@ -160,6 +178,7 @@ fn carry_out(
             later_command: command.clone(),
             command,
             shortfalls,
+            may_keep_later: arguments.keep_later || at.is_none(),
             is_dry_run: arguments.dry_run,
         },
     )
@@ -188,19 +207,23 @@ impl RestoreRun<'_> {
 
     fn at_moment(&mut self, at: &At) -> Result<(Plan, String), CliError> {
         let services = CutServices::of(self.session);
-        if !self.is_exact && services.at(&self.path).is_some() {
+        let part = services.at(&self.path).map(|it| it.part);
+        // With --keep-later, the review refuses to mix the cuts of all data.
+        if !self.is_exact && !self.arguments.keep_later && part.is_some_and(ServicePart::is_all) {
             say(
                 "pickbox: this service is restored to a whole cut, so later files go to the history, as with --exact.",
             );
             self.is_exact = true;
         }
         let (asked, at) = (at, &services.meant(&mut self.node, &self.path, at, Freshness::Fresh)?);
-        if self.arguments.dry_run && services.at(&self.path).is_some() {
+        if self.arguments.dry_run && part.is_some() {
             say_loss(&mut self.node, &self.path, asked, at)?;
         }
         let moment = AtArgument(at.clone());
         let wanted = match at {
             _ if self.is_exact => None,
+            // The older history cannot tell which files are later ones.
+            _ if part.is_some() && !self.arguments.keep_later => None,
             At::Index(index) => Some((Wanted::Version(index.get()), format!("@{index}"))),
             At::Time(ms) => Some((Wanted::Time(*ms), format!(" --at '{moment}'"))),
             At::Now | At::Snapshot(_) => None,
@@ -239,8 +262,12 @@ impl RestoreRun<'_> {
             return Ok((plan, format!("@{at}")));
         }
         self.follow_links(at)?;
-        let (later, exact) =
-            if self.is_exact { (LaterItems::Remove, " --exact") } else { (LaterItems::Keep, "") };
+        let later = if self.is_exact { LaterItems::Remove } else { LaterItems::Keep };
+        let choice = match later {
+            LaterItems::Remove => " --exact",
+            LaterItems::Keep if self.arguments.keep_later => " --keep-later",
+            LaterItems::Keep => "",
+        };
         let restore =
             Restore { path: &self.path, at, later, lists_unchanged: self.lists_unchanged };
         let Some(plan) = restore.plan(&mut self.node.watched_past(), self.job.now)? else {
@@ -249,7 +276,7 @@ impl RestoreRun<'_> {
                 "{name} did not exist at {moment}; `pickbox log` lists its changes"
             )));
         };
-        Ok((plan, format!(" --at @{at}{exact}")))
+        Ok((plan, format!(" --at @{at}{choice}")))
     }
 
     /// The plan if `PATH@INDEX` names a version that the path did not have after that entry: one that its file had under

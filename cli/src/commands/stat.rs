@@ -5,7 +5,7 @@ use pickbox_admin::Code;
 use pickbox_admin::files::EntryReport;
 use pickbox_client::ask::freshness;
 use pickbox_client::moment::AtArgument;
-use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_client::{Access, Session, SharedFlags, mounted_file};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::show;
 use pickbox_store::name::RelPath;
@@ -31,7 +31,8 @@ pub(crate) struct StatArguments {
 }
 
 pub(crate) fn stat(arguments: &StatArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
-    let (word, freshness) = (&arguments.path, freshness(arguments.local));
+    let freshness = freshness(arguments.local);
+    let word = &mounted_file(shared, &arguments.path, freshness)?;
     let session = Session::open(shared, &[word])?;
     let exit = |is_there| if is_there { Exit::Ok } else { Exit::Failed };
     if let Some(at) = &arguments.at {

@@ -14,7 +14,7 @@ use pickbox_host::text::duration::seconds;
 use pickbox_raft::clock;
 
 use self::job::SyncJob;
-use crate::shared::waiting::{Receivers, TIMEOUT_SECONDS, in_folder, warn_if_absent};
+use crate::shared::waiting::{Receivers, TIMEOUT_SECONDS, awaited_word, in_folder, warn_if_absent};
 
 /// Wait until every host has this host's changes. This is `pickbox flush` and `pickbox wait --all` in one. If you do
 /// not choose a folder, it covers all folders of this host in which you may write, and prints the index of the
@@ -22,7 +22,7 @@ use crate::shared::waiting::{Receivers, TIMEOUT_SECONDS, in_folder, warn_if_abse
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "sync")]
 pub(crate) struct SyncArguments {
-    /// wait only for this file or directory, which need not exist (default: the whole folder)
+    /// wait only for this file or directory, which need not exist, or for this service (default: the whole folder)
     #[argh(positional)]
     path: Option<String>,
 
@@ -41,6 +41,7 @@ pub(crate) struct SyncArguments {
 
 pub(crate) fn sync(arguments: &SyncArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     let SyncArguments { path, hooks, mirrors, timeout } = arguments;
+    let path = awaited_word(shared, path.as_deref())?;
     let path = path.as_deref();
     let receivers = Receivers { scope: Scope::All, hooks: *hooks, mirrors: *mirrors };
     let job = SyncJob { receivers, started: clock::now(), timeout: Duration::from_secs(*timeout) };

@@ -5,7 +5,7 @@ use pickbox_admin::Code;
 use pickbox_admin::files::client::TreeWalk;
 use pickbox_admin::node::Freshness;
 use pickbox_client::moment::AtArgument;
-use pickbox_client::{Access, NodeClient, Session, SharedFlags};
+use pickbox_client::{Access, NodeClient, Session, SharedFlags, service_or_path};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::say;
 use pickbox_host::text::time_text;
@@ -27,7 +27,7 @@ use crate::shared::revert::summary::counted;
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "undo")]
 pub(crate) struct UndoArguments {
-    /// only the changes of the files that are or were at or below this path (default: the whole folder)
+    /// only the changes of the files that are or were at or below this path, or in this service (default: the whole folder)
     #[argh(positional)]
     path: Option<String>,
 
@@ -47,7 +47,7 @@ pub(crate) struct UndoArguments {
     #[argh(option, arg_name = "id")]
     job: Option<JobId>,
 
-    /// leave this file or directory as it is; can be repeated
+    /// leave this file, directory or service as it is; can be repeated
     #[argh(option, arg_name = "path")]
     exclude: Vec<String>,
 
@@ -58,10 +58,13 @@ pub(crate) struct UndoArguments {
 
 pub(crate) fn undo(arguments: &UndoArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     let (since, until) = moments(arguments)?;
-    let session = Session::open(shared, arguments.path.as_deref().as_slice())?;
-    let top = arguments.path.as_deref().map(|word| session.path(word, Access::Revert));
+    let path_word = |word: &str| service_or_path(shared, word, Access::Revert);
+    let word = arguments.path.as_deref().map(path_word).transpose()?;
+    let session = Session::open(shared, word.as_deref().as_slice())?;
+    let top = word.map(|word| session.path(&word, Access::Revert));
     let (top, mut node) = (top.transpose()?.unwrap_or_default(), session.client()?);
-    let excluded = arguments.exclude.iter().map(|word| known_path(&session, &mut node, word));
+    let excluded =
+        arguments.exclude.iter().map(|word| known_path(&session, &mut node, &path_word(word)?));
     let excluded = excluded.collect::<Result<Vec<_>, _>>()?;
     let (path, id) = (top.to_string(), arguments.job.map(|job| job.to_string()));
     let flags = [&arguments.node, &arguments.since, &arguments.until, &id];
@@ -116,6 +119,7 @@ pub(crate) fn undo(arguments: &UndoArguments, shared: &SharedFlags) -> Result<Ex
         command: words.join(" "),
         later_command: if has_end { words.join(" ") } else { until_then },
         shortfalls: repository_offers(&session, &job, &plan),
+        may_keep_later: true,
         is_dry_run: arguments.dry_run,
     };
     job.finish(&mut node, plan, request)

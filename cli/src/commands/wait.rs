@@ -9,7 +9,7 @@ use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::duration::seconds;
 use pickbox_raft::clock;
 
-use crate::shared::waiting::{Receivers, TIMEOUT_SECONDS, in_folder, show_index};
+use crate::shared::waiting::{Receivers, TIMEOUT_SECONDS, awaited_word, in_folder, show_index};
 
 /// Wait until changes have arrived on this host, or on all. The command returns when every change up to an index is
 /// written to this host's folder, or with --all to the folders of all hosts. It prints that index.
@@ -17,8 +17,8 @@ use crate::shared::waiting::{Receivers, TIMEOUT_SECONDS, in_folder, show_index};
 #[argh(subcommand, name = "wait")]
 pub(crate) struct WaitArguments {
     /// the index to wait for, as `pickbox flush` prints it (default: the latest change in the cluster). A path
-    /// limits the wait to that file or directory, which need not exist (default: the whole folder). Write a path of
-    /// digits as ./123
+    /// limits the wait to that file or directory, which need not exist, or to a service (default: the whole folder).
+    /// Write a path of digits as ./123
     #[argh(positional, arg_name = "[index] [path]")]
     words: Vec<String>,
 
@@ -42,6 +42,8 @@ pub(crate) struct WaitArguments {
 pub(crate) fn wait(arguments: &WaitArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     let WaitArguments { words, all, hooks, mirrors, timeout } = arguments;
     let (index, path) = index_and_path(words)?;
+    let path = awaited_word(shared, path)?;
+    let path = path.as_deref();
     let started = clock::now();
     let scope = if *all { Scope::All } else { Scope::Here };
     let receivers = Receivers { scope, hooks: *hooks, mirrors: *mirrors };

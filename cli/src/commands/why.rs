@@ -5,7 +5,7 @@ use pickbox_admin::advice::needs_folder;
 use pickbox_admin::node::Freshness;
 use pickbox_admin::why::{advised_text, text};
 use pickbox_client::ask::{Output, ask_ok, parse, path_argument};
-use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_client::{Access, Session, SharedFlags, service_or_path};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{show_json, show_text};
 use pickbox_store::why::{Disk, FileOnDisk, Reason, WhyReport};
@@ -17,14 +17,15 @@ use pickbox_store::folder::processes;
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "why")]
 pub(crate) struct WhyArguments {
-    /// a path in the folder: absolute, or relative to the working directory or to the top of the folder
+    /// a path in the folder (absolute, or relative to the working directory or to the top of the folder), or a service
     #[argh(positional)]
     path: String,
 }
 
 pub(crate) fn why(arguments: &WhyArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
-    let session = Session::open(shared, &[&arguments.path])?;
-    let path = session.path(&arguments.path, Access::Read(Freshness::Local))?;
+    let word = &service_or_path(shared, &arguments.path, Access::Read(Freshness::Local))?;
+    let session = Session::open(shared, &[word])?;
+    let path = session.path(word, Access::Read(Freshness::Local))?;
     let answer = ask_ok(session.target(), &format!("WHY +json {}", path_argument(&path)))?;
     let mut report: WhyReport = parse(&answer)?;
     if session.is_local() {

@@ -206,7 +206,7 @@ pub(crate) fn own_holds(session: &Session) -> Result<Vec<HoldReport>, CliError> 
     parse(&ask(session.target(), "HELD json")?)
 }
 
-pub(crate) fn which<'a>(verb: &str, id: Option<&'a str>, all: bool) -> Result<&'a str, CliError> {
+fn which<'a>(verb: &str, id: Option<&'a str>, all: bool) -> Result<&'a str, CliError> {
     match (id, all) {
         (None, true) => Ok("all"),
         (Some(id), false) if id.bytes().all(|byte| byte.is_ascii_graphic()) && !id.is_empty() => {
@@ -219,17 +219,37 @@ pub(crate) fn which<'a>(verb: &str, id: Option<&'a str>, all: bool) -> Result<&'
     }
 }
 
+/// The holds that a command line names: their folder, and their id or `all`. A service stands for its pinned cut.
+pub(crate) fn choose(
+    shared: &SharedFlags,
+    verb: &str,
+    word: Option<&str>,
+    all: bool,
+) -> Result<(Session, String), CliError> {
+    if let Some(word) = word.filter(|it| !all && !it.eq_ignore_ascii_case("all"))
+        && let Some((session, pin)) = ServicePin::of_service(shared, word)?
+        && !has_hold(&session, word)?
+    {
+        return Ok((session, pin.cut.id.to_string()));
+    }
+    let choice = which(verb, word, all)?;
+    Ok((folder_of_hold(shared, choice)?, choice.to_owned()))
+}
+
+/// Whether a folder has a hold that `choice` means.
+fn has_hold(session: &Session, choice: &str) -> Result<bool, CliError> {
+    let own = own_holds(session)?;
+    // The last report of a node that is offline counts too: its hold may be the one that is meant.
+    let report = session.status()?;
+    let others = report.nodes.iter().filter(|node| node.node_id != report.node_id);
+    Ok(others.flat_map(|node| &node.vitals).flat_map(|it| &it.holds).any(|it| it.id == choice)
+        || !chosen(choice, own, Vec::new()).is_empty()
+        || !ServicePin::chosen(session, choice)?.is_empty())
+}
+
 /// The folder of the holds that `choice` means.
-pub(crate) fn folder_of_hold(shared: &SharedFlags, choice: &str) -> Result<Session, CliError> {
-    let has = |session: &Session| {
-        let own = own_holds(session)?;
-        // The last report of a node that is offline counts too: its hold may be the one that is meant.
-        let report = session.status()?;
-        let others = report.nodes.iter().filter(|node| node.node_id != report.node_id);
-        Ok(others.flat_map(|node| &node.vitals).flat_map(|it| &it.holds).any(|it| it.id == choice)
-            || !chosen(choice, own, Vec::new()).is_empty()
-            || !ServicePin::chosen(session, choice)?.is_empty())
-    };
+fn folder_of_hold(shared: &SharedFlags, choice: &str) -> Result<Session, CliError> {
+    let has = |session: &Session| has_hold(session, choice);
     let folders = HostFolders::of(shared, &[])?;
     if choice.eq_ignore_ascii_case("all") {
         folders.main_with("held changes", has)

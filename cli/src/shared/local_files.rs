@@ -1,13 +1,12 @@
-//! Local files that a command line names: the source of `put`, and the target of `get`.
+//! Local files that a command line names: the input of `put` and `txn`.
 
 use std::fs::File;
-use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::path::{Path, PathBuf};
+use std::io::{self, Read};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 
 use pickbox_admin::limits::LINE_BYTES_MAX;
 use pickbox_host::exit::CliError;
-use pickbox_host::files::{Inode, Replacement};
 use rustix::fs::Mode;
 
 /// Content to read.
@@ -57,94 +56,4 @@ pub(crate) fn read_short(path: Option<&Path>) -> Result<Vec<u8>, CliError> {
     let most = u64::try_from(LINE_BYTES_MAX).unwrap_or(u64::MAX);
     input.take(most).read_to_end(&mut bytes).map_err(CliError::local("Cannot read the input"))?;
     Ok(bytes)
-}
-
-/// A file that gets its name when it is complete. Until then the former file with that name stays.
-#[derive(Debug)]
-pub(crate) struct Target {
-    path: PathBuf,
-    sink: Sink,
-}
-
-#[derive(Debug)]
-enum Sink {
-    File(Replacement),
-    /// A device or a pipe, which is written directly.
-    Stream(File),
-}
-
-impl Sink {
-    fn open(path: &Path) -> io::Result<Self> {
-        let there = match Inode::open(path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => {
-                return Replacement::begin(path, 0o666).map(Self::File);
-            }
-            other => other?,
-        };
-        let stat = there.metadata()?;
-        if !stat.is_file() {
-            return there.open_for_writing().map(Self::Stream);
-        }
-        // The new file is this user's, so it must not get the set-ID bits of another user's file.
-        let is_own = stat.uid() == rustix::process::geteuid().as_raw();
-        let mode = stat.mode() & if is_own { 0o7777 } else { 0o777 };
-        let new = Replacement::begin(path, mode)?;
-        new.set_mode(mode)?;
-        Ok(Self::File(new))
-    }
-}
-
-impl Target {
-    pub(crate) fn create(path: &Path) -> Result<Self, CliError> {
-        Ok(Self { path: path.to_owned(), sink: Sink::open(path).map_err(cannot_write(path))? })
-    }
-
-    /// Gives the complete file its name.
-    pub(crate) fn finish(self) -> Result<(), CliError> {
-        let Sink::File(new) = self.sink else { return Ok(()) };
-        new.finish(&[]).map_err(cannot_write(&self.path))
-    }
-}
-
-fn cannot_write(path: &Path) -> impl FnOnce(io::Error) -> CliError + use<> {
-    CliError::local(format!("Cannot write {}", path.display()))
-}
-
-impl Write for Target {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match &mut self.sink {
-            Sink::File(new) => new.write(bytes),
-            Sink::Stream(file) => file.write(bytes),
-        }
-    }
-
-    /// Nothing is buffered.
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-
-    use super::*;
-
-    #[test]
-    fn a_file_has_its_name_when_it_is_whole() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("file");
-        let count = || fs::read_dir(directory.path()).unwrap().count();
-        fs::write(&path, "old").unwrap();
-        let mut target = Target::create(&path).unwrap();
-        target.write_all(b"half").unwrap();
-        assert_eq!((fs::read(&path).unwrap(), count()), (b"old".to_vec(), 2));
-        drop(target);
-        assert_eq!((fs::read(&path).unwrap(), count()), (b"old".to_vec(), 1));
-        let mut target = Target::create(&path).unwrap();
-        target.write_all(b"new").unwrap();
-        target.finish().unwrap();
-        assert_eq!((fs::read(&path).unwrap(), count()), (b"new".to_vec(), 1));
-        Target::create(Path::new("/dev/null")).unwrap().finish().unwrap();
-    }
 }

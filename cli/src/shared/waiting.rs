@@ -9,7 +9,7 @@ use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::node::Scope;
 use pickbox_client::ask::with_client;
-use pickbox_client::{Access, PathTrace, Session, SharedFlags};
+use pickbox_client::{Access, PathTrace, Session, SharedFlags, service_or_path};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{harmless, say, show};
 use pickbox_raft::terminal::shell_word;
@@ -113,6 +113,14 @@ pub(crate) fn flush_first(session: &Session, without: &str) -> Result<(), CliErr
         }
         other => other.map(drop),
     }
+}
+
+/// The word for the path to wait for, if the command line has a path or a service.
+pub(crate) fn awaited_word(
+    shared: &SharedFlags,
+    word: Option<&str>,
+) -> Result<Option<String>, CliError> {
+    word.map(|it| service_or_path(shared, it, Access::Await)).transpose()
 }
 
 /// The path to wait for; the top of the folder if there is none.

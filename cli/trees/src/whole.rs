@@ -7,7 +7,7 @@ use pickbox_types::name::RelPath;
 use pickbox_types::past::{ChangeOrder, ChangeQuery, ChangeScope};
 use pickbox_types::restoring::JobMark;
 
-use crate::plan::{LeftPath, LeftReason, PathChange, Plan, Task};
+use crate::plan::{LeftPath, LeftReason, PathChange, Plan, Task, Verb};
 use crate::restore::{LaterItems, Restore};
 use crate::source::{ChangeReader, PastSource};
 
@@ -57,6 +57,29 @@ impl WholeDirectory<'_> {
         use LeftReason::{MovedAside, Newer, Same};
         let mut left = plan.left.iter().filter(|it| it.path.is_within(self.path));
         left.find(|it| !matches!(it.reason, Same | Newer | MovedAside(_)))
+    }
+
+    /// The items in it that were added after the moment, and that a plan leaves.
+    pub fn later<'p>(self, plan: &'p Plan) -> impl Iterator<Item = &'p RelPath> {
+        let is_later =
+            |it: &&LeftPath| matches!(it.reason, LeftReason::Newer | LeftReason::MovedAside(_));
+        plan.left
+            .iter()
+            .filter(is_later)
+            .map(|it| &it.path)
+            .filter(move |it| it.is_within(self.path))
+    }
+
+    /// Whether a plan leaves nothing at a path in it that exists now.
+    #[must_use]
+    pub fn takes_away(self, plan: &Plan, path: &RelPath) -> bool {
+        let changes = self.changes(plan);
+        let vacates = |it: &&PathChange| match it.verb {
+            Verb::Remove => it.path == *path,
+            _ => it.from.as_ref() == Some(path),
+        };
+        let fills = |it: &&PathChange| it.verb != Verb::Remove && it.path == *path;
+        changes.iter().any(vacates) && !changes.iter().any(fills)
     }
 
     /// Takes it out of a plan, and returns its changes. A remaining task that needs one of them is refused by the log,

@@ -62,7 +62,8 @@ function pinCard({ directory }, { id, files, since_ms: ms, lacks_room: lacksRoom
     }),
   );
   const reject = make('code', {}, `pickbox reject ${id} --folder ${folderWord()}`);
-  const advice = note('The changes are replicated. To return the whole directory to the cut before them, run ', reject, '.');
+  const advice = note('The changes are replicated. To return the whole directory to the cut before them, run ', reject,
+    '. That discards everything that the service has written since.');
   return make('div', { class: 'card' }, bar, advice, filesLink('List all files', id));
 }
 

@@ -109,7 +109,8 @@ fn of_pin(status: &WriterStatus, pin: &PinnedCut) -> Problem {
     let id = pin.id.to_string();
     let text = format!(
         "the service in {} has {}. That is replicated, and the cut before it is pinned: run `pickbox approve {id}` to \
-         accept it, or `pickbox reject {id}` to return the whole directory to that cut",
+         accept it, or `pickbox reject {id}` to return the whole directory to that cut, which discards everything that \
+         the service has written since",
         status.directory,
         mass_change_words(pin)
     );

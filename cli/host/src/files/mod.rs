@@ -13,6 +13,7 @@ mod copy;
 mod directory;
 mod inode;
 mod links;
+mod output;
 mod replacement;
 #[cfg(test)]
 mod tests;
@@ -25,6 +26,7 @@ use std::path::Path;
 
 pub use self::directory::Directory;
 pub use self::inode::Inode;
+pub use self::output::Output;
 pub use self::replacement::{Replacement, replace};
 pub use self::walk::resolve;
 

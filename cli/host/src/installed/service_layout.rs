@@ -29,6 +29,23 @@ pub struct ServiceLayout {
     pub parts: ServiceParts,
 }
 
+/// The fields of the note that say where the service is.
+#[derive(Clone, Debug, Deserialize)]
+pub struct LocalService {
+    /// The top of its folder.
+    pub folder: PathBuf,
+    /// See [`ServiceLayout::mount`].
+    pub mount: Option<PathBuf>,
+}
+
+impl LocalService {
+    /// That of the service with this name, if `pickbox service add` has given it to this host.
+    #[must_use]
+    pub fn read(host: &Host<'_>, name: &str) -> Option<Self> {
+        serde_json::from_str(&host.text(&note_path(name).to_string_lossy())).ok()
+    }
+}
+
 /// A directory of the folder, and where the service expects it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataMount {

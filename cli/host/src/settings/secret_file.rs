@@ -94,8 +94,16 @@ impl<'a> NewFile<'a> {
         let (directory, name) =
             Directory::around(path).map_err(CliError::local(cannot_write(path)))?;
         let file = directory.create(name, PRIVATE_FILE).map_err(|error| {
-            let is_taken = error.kind() == io::ErrorKind::AlreadyExists;
-            let advice = if is_taken { " (remove it, or choose another name)" } else { "" };
+            let is_file =
+                || directory.inode(name).and_then(|it| it.metadata()).is_ok_and(|it| it.is_file());
+            let advice = match error.kind() {
+                io::ErrorKind::AlreadyExists if is_file() => " (remove it, or choose another name)",
+                // Nobody must be told to remove /dev/stdout.
+                io::ErrorKind::AlreadyExists => {
+                    " (choose another name, or leave -o out to print it)"
+                }
+                _ => "",
+            };
             CliError::local(cannot_write(path) + advice)(error)
         })?;
         Ok(Self { path, directory, name, file })

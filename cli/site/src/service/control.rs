@@ -34,7 +34,7 @@ pub(super) const SETTLING: Duration = Duration::from_secs(2);
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "move")]
 pub(super) struct MoveService {
-    /// the name or the directory of the service
+    /// the name, a data directory or the directory of the service
     #[argh(positional)]
     name: String,
 
@@ -51,7 +51,7 @@ pub(super) struct MoveService {
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "stop")]
 pub(super) struct StopService {
-    /// the name or the directory of the service
+    /// the name, a data directory or the directory of the service
     #[argh(positional)]
     name: String,
 
@@ -64,7 +64,7 @@ pub(super) struct StopService {
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "start")]
 pub(super) struct StartService {
-    /// the name or the directory of the service
+    /// the name, a data directory or the directory of the service
     #[argh(positional)]
     name: String,
 

@@ -12,6 +12,7 @@ use pickbox_admin::status::Role;
 use pickbox_client::services::fetch_listed;
 use pickbox_client::{Session, SharedFlags};
 use pickbox_host::exit::CliError;
+use pickbox_host::installed::installed_nodes;
 use pickbox_host::text::output::{show_json, show_text, table};
 use pickbox_host::text::subject::advised;
 use pickbox_host::text::time_text;
@@ -19,8 +20,6 @@ use pickbox_store::problem_kind::ProblemKind;
 use pickbox_store::requests::Freshness;
 use pickbox_store::writers::WriterStatus;
 use serde::Serialize;
-
-use super::lookup;
 
 /// List the services in all folders of this host. The list shows where each runs, how far behind its standbys are,
 /// and how its recent runs ended.
@@ -48,7 +47,7 @@ struct Listed {
 pub(super) fn run(shared: &SharedFlags) -> Result<(), CliError> {
     let (mut all, mut failure) = (Vec::new(), None);
     let mut is_mirror = false;
-    for session in lookup::folders(shared)? {
+    for session in folders(shared)? {
         match services_of(&session, shared) {
             Ok(services) => {
                 is_mirror |= session.status().is_ok_and(|it| it.role == Role::Mirror);
@@ -71,6 +70,15 @@ pub(super) fn run(shared: &SharedFlags) -> Result<(), CliError> {
         ))?;
     }
     failure.map_or(Ok(()), Err)
+}
+
+/// The folder that the flags choose, or else all that this host has installed.
+fn folders(shared: &SharedFlags) -> Result<Vec<Session>, CliError> {
+    let installed = if shared.chooses_node() { Vec::new() } else { installed_nodes() };
+    if installed.is_empty() {
+        return Ok(vec![Session::choose(shared, &[])?]);
+    }
+    Ok(installed.into_iter().map(|node| Session::at(node.admin.into())).collect())
 }
 
 fn services_of(session: &Session, shared: &SharedFlags) -> Result<Vec<Listed>, CliError> {

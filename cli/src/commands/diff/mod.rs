@@ -11,7 +11,7 @@ use pickbox_admin::holds::ReportedPath;
 use pickbox_admin::node::Freshness;
 use pickbox_client::ask::freshness;
 use pickbox_client::moment::AtArgument;
-use pickbox_client::{Access, NodeClient, Session, SharedFlags, failed};
+use pickbox_client::{Access, NodeClient, Session, SharedFlags, failed, service_or_path};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{
     OutputReader, Palette, Progress, harmless, is_terminal, offer, say, show_json,
@@ -36,7 +36,7 @@ const TEXT_BYTES_MAX: u64 = 8 << 20;
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "diff")]
 pub(crate) struct DiffArguments {
-    /// a file or directory in the folder (default: the working directory, or else the whole folder)
+    /// a file or directory in the folder, or a service (default: the working directory, or else the whole folder)
     #[argh(positional)]
     path: Option<String>,
 
@@ -54,10 +54,15 @@ pub(crate) struct DiffArguments {
 }
 
 pub(crate) fn diff(arguments: &DiffArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
-    let word = arguments.path.as_deref();
+    let freshness = freshness(arguments.local);
+    let word = arguments
+        .path
+        .as_deref()
+        .map(|it| service_or_path(shared, it, Access::Read(freshness)))
+        .transpose()?;
+    let word = word.as_deref();
     let session = Session::open(shared, word.as_slice())?;
     let mut node = session.client()?;
-    let freshness = freshness(arguments.local);
     let then = arguments.at.resolve(&mut node, freshness)?;
     let moment = arguments.to_at.resolve(&mut node, freshness)?;
     let written = word

@@ -16,7 +16,7 @@ use pickbox_admin::node::Freshness;
 use pickbox_admin::table::bytes_words;
 use pickbox_client::ask::freshness;
 use pickbox_client::moment::AtArgument;
-use pickbox_client::{Session, SharedFlags};
+use pickbox_client::{Access, Session, SharedFlags, service_or_path};
 use pickbox_copies::Shortfalls;
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{StandardOutput, is_terminal, is_watched, say, show_json};
@@ -42,8 +42,8 @@ const BUFFER_BYTES: usize = 64 * 1024;
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "export")]
 pub(crate) struct ExportArguments {
-    /// a directory or file in the folder. A dot means the whole folder, even in a subdirectory; for the working
-    /// directory, pass "$PWD"
+    /// a directory or file in the folder, or a service. A dot means the whole folder, even in a subdirectory; for the
+    /// working directory, pass "$PWD"
     #[argh(positional)]
     path: String,
 
@@ -74,6 +74,7 @@ pub(crate) fn export(arguments: &ExportArguments, shared: &SharedFlags) -> Resul
         let text = "--json needs --to DIR, since the archive would go to standard output too.";
         return Err(CliError::Usage(text.to_owned()));
     }
+    let word = &service_or_path(shared, word, Access::Read(freshness(*local)))?;
     let session = Session::open(shared, &[word])?;
     let at = whole_moment(&session, word, at, freshness(*local))?;
     let top = PastView::of_word(&session, &mut session.client()?, word, &at, freshness(*local))?;

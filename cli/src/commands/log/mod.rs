@@ -16,7 +16,7 @@ use pickbox_admin::files::client::NoPast;
 use pickbox_admin::node::{Freshness, VersionReport, VersionState};
 use pickbox_client::ask::freshness;
 use pickbox_client::moment::AtArgument;
-use pickbox_client::{Access, NodeClient, Session, SharedFlags};
+use pickbox_client::{Access, NodeClient, Session, SharedFlags, service_or_path};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{is_terminal, say, show, show_json, table};
 use pickbox_host::text::time_text;
@@ -44,7 +44,7 @@ const LINES_MAX: usize = 1_000;
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "log")]
 pub(crate) struct LogArguments {
-    /// a file or directory in the folder (default: the working directory, or else the whole folder)
+    /// a file or directory in the folder, or a service (default: the working directory, or else the whole folder)
     #[argh(positional)]
     path: Option<String>,
 
@@ -126,7 +126,13 @@ impl LogFilter<'_> {
 }
 
 pub(crate) fn log(arguments: &LogArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
-    let (word, freshness) = (arguments.path.as_deref(), freshness(arguments.local));
+    let freshness = freshness(arguments.local);
+    let word = arguments
+        .path
+        .as_deref()
+        .map(|it| service_or_path(shared, it, Access::Read(freshness)))
+        .transpose()?;
+    let word = word.as_deref();
     let session = Session::open(shared, word.as_slice())?;
     let path = word.map_or_else(
         || Ok(session.here()),

@@ -1,17 +1,26 @@
 //! The pinned cuts of services. They are listed and decided like holds, but the cluster has them as snapshots.
 
+use pickbox_admin::advice::path_word;
 use pickbox_admin::holds::{HoldReport, ReportedPath};
 use pickbox_admin::node::Freshness;
 use pickbox_admin::service_words::mass_change_words;
-use pickbox_client::Session;
 use pickbox_client::moment::AtArgument;
+use pickbox_client::{Session, SharedFlags, find_service};
 use pickbox_host::exit::CliError;
+use pickbox_raft::terminal::shell_word;
 use pickbox_store::kept_cuts::PinnedCut;
 use pickbox_store::name::RelPath;
 use pickbox_store::record::Body;
 use pickbox_store::snapshots::{SnapshotChange, SnapshotKind};
 use pickbox_trees::restore::LaterItems;
 use pickbox_trees::whole::WholeDirectory;
+use pickbox_trees::{Plan, Verb};
+
+use crate::shared::revert::job::JobRun;
+use crate::shared::revert::summary::counted;
+
+/// How many files of each kind of later write are named.
+const NAMED_MAX: usize = 10;
 
 /// One of them.
 #[derive(Debug, PartialEq, Eq)]
@@ -52,6 +61,25 @@ impl ServicePin {
         Ok(all)
     }
 
+    /// The pin of the service that a word means, with the node of its folder. `None` if the word is no service with a pin.
+    pub(super) fn of_service(
+        shared: &SharedFlags,
+        word: &str,
+    ) -> Result<Option<(Session, Self)>, CliError> {
+        let Ok(service) = find_service(shared, word, Freshness::Local) else { return Ok(None) };
+        let mut pins = Self::all(&service.session)?;
+        pins.retain(|it| it.directory == service.record.directory);
+        if pins.len() > 1 {
+            let ids: Vec<_> = pins.iter().map(|it| it.cut.id.to_string()).collect();
+            return Err(CliError::Usage(format!(
+                "The service {} has several pinned cuts, so nothing was changed. Pass one of them: {}.",
+                shell_word(service.record.label()),
+                ids.join(", ")
+            )));
+        }
+        Ok(pins.pop().map(|pin| (service.session, pin)))
+    }
+
     pub(crate) fn has_id(&self, id: &str) -> bool {
         self.cut.id.to_string() == id
     }
@@ -77,10 +105,54 @@ impl ServicePin {
             "\n{id}: the service in ./{} has {change}. That is replicated, and the cut before it is pinned as the \
              snapshot @{id}.\nTo list the files that differ from it:\n  pickbox held --files {id}{flags}\n\
              To accept the changes:\n  pickbox approve {id}{flags}\n\
-             To return the whole directory to that cut, without anything written since:\n  pickbox reject {id}{flags}\n\
+             To return the whole directory to that cut, which also discards everything else that the service has written \
+             since:\n  pickbox reject {id}{flags}\n\
+             To see all that this would take back:\n  pickbox diff {} --at @{id}{flags}\n\
              If such changes are routine there:\n  pickbox rule set PATTERN hold=never{flags}\n",
-            self.directory
+            self.directory,
+            path_word(&self.directory)
         )
+    }
+
+    /// Says which later writes are discarded by the `plan` that returns the directory to the cut.
+    pub(crate) fn loss_words(&self, job: &JobRun<'_>, session: &Session, plan: &Plan) -> String {
+        let mut lost = WholeDirectory { path: &self.directory, now: job.now }.changes(plan);
+        lost.retain(|it| it.verb != Verb::Create && it.data.body != Body::Directory);
+        let id = &self.cut.id;
+        if lost.is_empty() {
+            return format!(
+                "pickbox: no file was added or changed after the cut {id}, so a return to it discards no later writes."
+            );
+        }
+        let mut lines = vec![format!(
+            "pickbox: a return to the cut {id} discards everything that the service has written since. That \
+             concerns {}:",
+            counted(lost.len(), "file", "files")
+        )];
+        // Each kind has its own limit, so that many new files do not hide a changed database.
+        for (verb, what) in [
+            (Verb::Replace, "changed"),
+            (Verb::Remove, "added"),
+            (Verb::Rename, "renamed"),
+            (Verb::Adjust, "given other attributes"),
+        ] {
+            let paths = lost
+                .iter()
+                .filter(|it| it.verb == verb)
+                .map(|it| it.from.as_ref().unwrap_or(&it.path));
+            let more = paths.clone().count().saturating_sub(NAMED_MAX);
+            lines.extend(
+                paths.take(NAMED_MAX).map(|it| format!("  {} ({what} later)", session.name(it))),
+            );
+            lines.extend((more > 0).then(|| format!("  and {more} more that were {what} later")));
+        }
+        let directory = session.word(&self.directory);
+        lines.push(format!(
+            "`{}` shows all changes. To get back only some files instead, copy them from `{}`.",
+            job.suggestion(&format!("diff {directory} --at @{id}")),
+            job.suggestion(&format!("export {directory} --at @{id} --to DIR"))
+        ));
+        lines.join("\n")
     }
 
     /// The files that were deleted or overwritten since the cut.

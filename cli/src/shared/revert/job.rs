@@ -84,6 +84,8 @@ pub(crate) struct JobRequest<'a> {
     pub(crate) later_command: String,
     /// Why the folder will not be as asked, as far as the command knows; a sentence each.
     pub(crate) shortfalls: Vec<String>,
+    /// Whether files that were added later may stay in one of the data directories of a service with cuts.
+    pub(crate) may_keep_later: bool,
     pub(crate) is_dry_run: bool,
 }
 

@@ -5,5 +5,6 @@ mod documents;
 mod entry_points;
 mod examples;
 mod flags;
+mod output_files;
 mod several_folders;
 mod standpoint;

@@ -8,11 +8,12 @@ mod words;
 use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_client::SharedFlags;
+use pickbox_client::{SharedFlags, find_service};
 use pickbox_host::Host;
 use pickbox_host::exit::CliError;
 use pickbox_host::text::duration;
 use pickbox_host::text::subject;
+use pickbox_store::requests::Freshness;
 use pickbox_store::services::{ServiceAction, ServiceOrder, ServiceRecord};
 
 pub(super) use self::course::Intent;
@@ -29,7 +30,7 @@ use pickbox_host::steps::Transcript;
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "remove")]
 pub(super) struct RemoveService {
-    /// the name of the service
+    /// the name, a data directory or the directory of the service
     #[argh(positional)]
     name: String,
 
@@ -57,7 +58,7 @@ impl RemoveService {
         if let Some(node) = &self.node {
             return self.forget_host(node, shared);
         }
-        let name = local::service_name(&self.name)?;
+        let name = &self.unit_name(shared)?;
         local::require_systemd()?;
         let nodes = LocalNode::chosen(shared)?;
         let _lock = local::lock(name)?;
@@ -80,6 +81,23 @@ impl RemoveService {
             None => self.clear_records(name, &nodes, &mut transcript)?,
         }
         transcript.finish()
+    }
+
+    /// The name of the service that is meant.
+    fn unit_name(&self, shared: &SharedFlags) -> Result<String, CliError> {
+        let as_name = local::service_name(&self.name);
+        // A service of this host can be removed by its name even if no daemon runs.
+        if let Ok(name) = as_name
+            && Note::names().contains(name)
+        {
+            return Ok(name.to_owned());
+        }
+        match find_service(shared, &self.name, Freshness::Local).map(|it| it.record.name) {
+            Ok(Some(name)) => local::service_name(&name).map(str::to_owned),
+            Err(error) if self.name.starts_with('/') => Err(error),
+            // It may be the name of a unit that has been removed already.
+            _ => as_name.map(str::to_owned),
+        }
     }
 
     /// This host does not have the service. The cluster may not know that, after a removal without a majority.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use pickbox_admin::Code;
 use pickbox_admin::node::Freshness;
 use pickbox_client::moment::AtArgument;
-use pickbox_client::services::fetch_services;
+use pickbox_client::service_parts::{FolderServices, ServiceMatch, ServicePart};
 use pickbox_client::{NodeClient, Session};
 use pickbox_host::exit::CliError;
 use pickbox_host::text::output::say;
@@ -13,7 +13,6 @@ use pickbox_host::text::{duration, time_text};
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{At, ChangeQuery, ChangeScope, Moment};
-use pickbox_store::services::ServiceRecord;
 use pickbox_trees::ChangeReader;
 use pickbox_trees::nearby::Towards;
 
@@ -22,30 +21,32 @@ use super::moments::MomentSearch;
 use super::subject::{SubjectService, WriterPlace};
 
 /// The services of a folder that use cuts.
-pub(crate) struct CutServices(Vec<ServiceRecord>);
+pub(crate) struct CutServices(FolderServices);
 
 impl CutServices {
     /// There are none if the node does not tell, as on a mirror. A moment then means only itself.
     pub(crate) fn of(session: &Session) -> Self {
-        let all = fetch_services(session.target(), Freshness::Local).unwrap_or_default();
-        Self(all.into_iter().filter(ServiceRecord::uses_cuts).collect())
+        let mut all = session.services(Freshness::Local).unwrap_or_default();
+        all.retain(|it| it.record.uses_cuts());
+        Self(all)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.0.iter().next().is_none()
     }
 
-    /// The one that has this directory.
-    pub(crate) fn at(&self, path: &RelPath) -> Option<&ServiceRecord> {
-        self.0.iter().find(|it| it.directory == *path)
+    /// The one that has this path as its directory, or as that of a `--data`.
+    pub(crate) fn at(&self, path: &RelPath) -> Option<ServiceMatch<'_>> {
+        self.0.at(path).filter(|it| it.part != ServicePart::Inside)
     }
 
     /// Whether cuts may be changing a path.
     pub(crate) fn are_changing(&self, path: &RelPath) -> bool {
-        self.0.iter().any(|it| it.cut_turn().is_some() && it.directory.overlaps(path))
+        let mut records = self.0.iter().map(|it| &it.record);
+        records.any(|it| it.cut_turn().is_some() && it.directory.overlaps(path))
     }
 
-    /// For a time and the directory of a service: finds the nearest earlier cut that can be read whole, and says which it
+    /// For a time and such a directory: finds the nearest earlier cut of which it can be read whole, and says which that
     /// is. In all other cases the moment stays.
     pub(crate) fn meant(
         &self,
@@ -54,7 +55,8 @@ impl CutServices {
         at: &At,
         freshness: Freshness,
     ) -> Result<At, CliError> {
-        let (Some(record), &At::Time(wall_ms)) = (self.at(path), at) else { return Ok(at.clone()) };
+        let (Some(found), &At::Time(wall_ms)) = (self.at(path), at) else { return Ok(at.clone()) };
+        let record = &found.service.record;
         let latest = match AtArgument(at.clone()).resolve(node, freshness) {
             // The kept cuts outlast the exact past, which a busy service shortens.
             Err(error) if error.code() == Some(Code::Compacted) => {
@@ -67,6 +69,8 @@ impl CutServices {
         let service = &SubjectService {
             directory: path.clone(),
             record: Some(record.clone()),
+            data: Vec::new(),
+            part: None,
             writer: String::new(),
             place: WriterPlace::Here,
             is_active: false,

@@ -42,7 +42,7 @@ enum Trial {
     Lacks(RelPath),
     /// A restore had begun after this index, and had not finished.
     Torn(Index),
-    /// The directory did not exist, is not known, or was as it is now.
+    /// The directory or that of a `--data` did not exist, or it is not known, or was as it is now.
     Pointless,
 }
 
@@ -130,10 +130,12 @@ impl MomentSearch<'_> {
     fn trial(&mut self, at: Index) -> Result<Trial, CliError> {
         let Self { node, service, now, probe, accepts_present } = self;
         let (directory, torn_after) = (service.whole(*now), service.torn_after());
-        match node.ask(|client| client.entry_at(directory.path, at)) {
-            Ok(entry) if entry.is_some() || directory.path.is_root() => {}
-            Err(error) if error.code() != Some(Code::Compacted) => return Err(error),
-            _ => return Ok(Trial::Pointless),
+        for path in service.data.iter().chain([directory.path]) {
+            match node.ask(|client| client.entry_at(path, at)) {
+                Ok(entry) if entry.is_some() || path.is_root() => {}
+                Err(error) if error.code() != Some(Code::Compacted) => return Err(error),
+                _ => return Ok(Trial::Pointless),
+            }
         }
         let job = directory.job_under_way(&mut node.watched_past(), at)?;
         if let Some(began) = torn_after.filter(|it| *it < at).or(job.map(|it| it.began)) {

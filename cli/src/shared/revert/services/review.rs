@@ -6,11 +6,13 @@ use std::os::unix::ffi::OsStrExt;
 use pickbox_admin::node::Scope;
 use pickbox_admin::{Code, StatusReport};
 use pickbox_client::NodeClient;
+use pickbox_client::service_parts::ServicePart;
 use pickbox_host::exit::CliError;
 use pickbox_host::text::output::say;
 use pickbox_host::text::time_text;
+use pickbox_store::name::RelPath;
 use pickbox_store::services::ServiceOrder;
-use pickbox_trees::whole::Likeness;
+use pickbox_trees::whole::{Likeness, WholeDirectory};
 use pickbox_trees::{PathChange, Plan, Verb};
 
 use super::bars::{await_unlocked, is_locked_by_caller};
@@ -49,7 +51,8 @@ impl ServiceReview<'_> {
         plan: &mut Plan,
     ) -> Result<ServiceVerdicts, CliError> {
         let mut verdicts = ServiceVerdicts::default();
-        for service in SubjectService::all(self.job.session, self.status)? {
+        for service in SubjectService::all(self.job.session, self.status, self.request.concern.top)?
+        {
             // A service may restore its own files, as it may write them.
             if !self.concerns(&service, plan)
                 || service.is_active && is_locked_by_caller(node, &service.directory)?
@@ -75,9 +78,32 @@ impl ServiceReview<'_> {
         let flush = self.job.unflushed.as_ref().and_then(CliError::code);
         !directory.changes(plan).is_empty()
             || directory.skipped(plan).is_some()
+            || !self.unwanted_later(service, plan).is_empty()
             || top.overlaps(directory.path) && service.torn_after().is_some()
             || top.is_within(directory.path)
                 && matches!(flush, Some(Code::Partial | Code::TimedOut))
+    }
+
+    /// The path of the command, as a directory whose files belong together.
+    fn named_directory(&self) -> WholeDirectory<'_> {
+        WholeDirectory { path: self.request.concern.top, now: self.job.now }
+    }
+
+    /// The directory that has to be as it was for the service to be so.
+    fn data_directory<'a>(&'a self, service: &'a SubjectService) -> WholeDirectory<'a> {
+        match service.part {
+            Some(ServicePart::OnlyData) => self.named_directory(),
+            _ => service.whole(self.job.now),
+        }
+    }
+
+    /// The later files that would stay in one of several data directories, unless the admin has asked for that.
+    fn unwanted_later<'a>(&self, service: &SubjectService, plan: &'a Plan) -> Vec<&'a RelPath> {
+        let is_data = matches!(service.part, Some(ServicePart::OneOfSeveral));
+        if !is_data || !service.uses_cuts() || self.request.may_keep_later {
+            return Vec::new();
+        }
+        self.named_directory().later(plan).collect()
     }
 
     /// The reason and the advice, if the service is refused. The moment is checked even while the service runs, so that
@@ -101,18 +127,30 @@ impl ServiceReview<'_> {
         {
             return Ok(Some(why));
         }
-        let likeness = directory.likeness(&mut node.watched_past(), plan, at)?;
+        let likeness = self.data_directory(service).likeness(&mut node.watched_past(), plan, at)?;
+        let is_exact_part = service.part == Some(ServicePart::OneOfSeveral)
+            && service.uses_cuts()
+            && self.named_directory().likeness(&mut node.watched_past(), plan, at)?
+                == Likeness::Exact;
         let ignored = leave_out_ignored(node, directory, plan, at)?;
-        let flaw = match self.incoherence(node, service, plan, likeness)? {
+        let flaw = match self.incoherence(node, service, plan, likeness, is_exact_part)? {
             None => probe.first_lost(node, directory.changes(plan))?.map(|it| self.loss_words(&it)),
             flaw => flaw,
         };
-        if let Some(flaw) = flaw {
+        let later = self.unwanted_later(service, plan);
+        // The directory alone is offered only if nothing else is wrong with it.
+        let offers_part = flaw.is_none();
+        if let Some(flaw) = flaw.or_else(|| self.later_words(&later)) {
             let moments =
                 MomentSearch { node, service, now: job.now, probe, accepts_present: false }
                     .around(at)?;
             let also = obstacle.map(|it| format!(" Also, {it}.")).unwrap_or_default();
-            return Ok(Some(format!("{flaw}.{also}\n{}", self.offer(service, &moments))));
+            let offer = if offers_part {
+                self.offer_part(service, &moments)
+            } else {
+                self.offer(service, &moments)
+            };
+            return Ok(Some(format!("{flaw}.{also}\n{offer}")));
         }
         if let Some(obstacle) = obstacle {
             let command = service.command(job, &self.request.later_command);
@@ -171,15 +209,23 @@ impl ServiceReview<'_> {
         }
     }
 
-    /// Why the files would not belong together afterwards.
+    /// Why the files would not belong together afterwards. `is_exact_part` says that one of several data directories
+    /// returns exactly to a cut.
     fn incoherence(
         &self,
         node: &mut NodeClient,
         service: &SubjectService,
         plan: &Plan,
         likeness: Likeness,
+        is_exact_part: bool,
     ) -> Result<Option<String>, CliError> {
-        let (mark, directory) = (self.job.mark, service.whole(self.job.now));
+        let (mark, directory) = (self.job.mark, self.data_directory(service));
+        if let Some(path) = service.data.iter().find(|it| directory.takes_away(plan, it)) {
+            return Ok(Some(format!(
+                "the service needs {}, and got that directory only after that moment",
+                self.job.session.name(path)
+            )));
+        }
         if let Some(left) = directory.skipped(plan) {
             let (path, why) =
                 (self.job.session.name(&left.path), explanation(left).unwrap_or_default());
@@ -195,6 +241,7 @@ impl ServiceReview<'_> {
         }
         let removes_file = |it: &&PathChange| it.verb == Verb::Remove && it.size().is_some();
         if likeness == Likeness::Partial
+            && !is_exact_part
             && let Some(removal) = directory.changes(plan).into_iter().find(removes_file)
         {
             let path = self.job.session.name(&removal.path);
@@ -209,13 +256,50 @@ impl ServiceReview<'_> {
             let why = "this would mix the files of several cuts (to take back only a part, name a path inside it)";
             return Ok(Some(why.to_owned()));
         }
-        let is_torn = likeness != Likeness::Partial
+        let is_torn = (likeness != Likeness::Partial || is_exact_part)
             && directory.job_under_way(&mut node.watched_past(), mark.after)?.is_some();
         Ok(is_torn.then(|| "an earlier restore was half done at that moment".to_owned()))
     }
 
     fn loss_words(&self, LostContent { path, why }: &LostContent) -> String {
         format!("that version of {} cannot be read: {why}", self.job.session.name(path))
+    }
+
+    fn later_words(&self, later: &[&RelPath]) -> Option<String> {
+        let session = self.job.session;
+        Some(format!(
+            "{} added later would stay in {}, starting with {}. A database can be damaged by such files",
+            counted(later.len(), "path that was", "paths that were"),
+            session.name(self.request.concern.top),
+            session.name(later.first()?)
+        ))
+    }
+
+    /// The commands for the whole service, and for one of its data directories without and with its later files. The
+    /// safest comes first.
+    fn offer_part(&self, service: &SubjectService, moments: &[WorkingMoment]) -> String {
+        let job = self.job;
+        let alone = |flag: &str| {
+            let path = job.session.word(self.request.concern.top);
+            service.command(job, &format!("restore {path} --at @{} {flag}", job.mark.after))
+        };
+        let exact = if moments.is_empty() {
+            format!(
+                "No moment nearby was found to which the whole service can be restored. That directory alone can, \
+                 without the later files. {}",
+                service.steps(job, &self.status.node_id, alone("--exact"))
+            )
+        } else {
+            format!(
+                "{}\nOr only that directory, without the later files, while the service's other data stays as it is now:\n  {}",
+                self.offer(service, moments),
+                alone("--exact")
+            )
+        };
+        format!(
+            "{exact}\nOr only that directory, and keep the later files:\n  {}",
+            alone("--keep-later")
+        )
     }
 
     /// The commands for the moments that work.
@@ -235,7 +319,7 @@ impl ServiceReview<'_> {
             );
         };
         let mut lines = vec![format!(
-            "The whole directory can be restored as it was at {}. {}",
+            "The whole service can be restored as it was at {}. {}",
             time_text::local(first.wall_ms),
             service.steps(self.job, &self.status.node_id, command(first))
         )];
@@ -259,6 +343,12 @@ impl ServiceReview<'_> {
                  journals or index segments, needs them removed: {}",
                 service.restore_command(self.job, self.job.mark.after)
             )),
+            Likeness::Partial if service.part == Some(ServicePart::OneOfSeveral) => {
+                say(format_args!(
+                    "pickbox: this takes back only a part of {title}. Its other data stays as it is now, and may not \
+                 match. To keep them together, restore the whole service with --at and --exact."
+                ))
+            }
             Likeness::Partial => say(format_args!(
                 "pickbox: this takes back only a part of {title}, so a database there may not match the files beside \
                  it. To keep them together, restore that directory with --at and --exact."

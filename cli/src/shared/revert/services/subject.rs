@@ -5,7 +5,7 @@ use pickbox_admin::node::Freshness;
 use pickbox_admin::node_report::Reached;
 use pickbox_admin::{StatusReport, path_text};
 use pickbox_client::Session;
-use pickbox_client::services::fetch_services;
+use pickbox_client::service_parts::{FolderServices, ServicePart};
 use pickbox_host::exit::CliError;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::files::Index;
@@ -30,6 +30,10 @@ pub(crate) struct SubjectService {
     pub(super) directory: RelPath,
     /// There is none below level 10.
     pub(super) record: Option<ServiceRecord>,
+    /// The directories in its own that it has mounted, one for each `--data`.
+    pub(super) data: Vec<RelPath>,
+    /// What the path of the command is to it; `None` if that is not in its directory.
+    pub(super) part: Option<ServicePart>,
     pub(super) writer: String,
     pub(super) place: WriterPlace,
     /// Whether it runs, or a standby is about to start it.
@@ -37,21 +41,27 @@ pub(crate) struct SubjectService {
 }
 
 impl SubjectService {
-    pub(super) fn all(session: &Session, status: &StatusReport) -> Result<Vec<Self>, CliError> {
+    /// `top` is the path of the command.
+    pub(super) fn all(
+        session: &Session,
+        status: &StatusReport,
+        top: &RelPath,
+    ) -> Result<Vec<Self>, CliError> {
         let services = status.writers.iter().filter(|it| it.is_service);
         // The status can be older than a `pickbox service stop` that has just returned.
         let has_records = services.clone().any(|it| it.service.is_some());
-        let records = if has_records {
-            fetch_services(session.target(), Freshness::Fresh)?
+        let known = if has_records {
+            session.services(Freshness::Fresh)?
         } else {
-            Vec::new()
+            FolderServices::default()
         };
-        services.map(|it| Self::new(it, &records, status)).collect()
+        services.map(|it| Self::new(it, &known, top, status)).collect()
     }
 
     fn new(
         rule: &WriterStatus,
-        records: &[ServiceRecord],
+        services: &FolderServices,
+        top: &RelPath,
         status: &StatusReport,
     ) -> Result<Self, CliError> {
         let directory = match rule.directory.as_str() {
@@ -59,7 +69,11 @@ impl SubjectService {
             text => path_text::from_line(text.as_bytes())
                 .map_err(|error| CliError::Answer(error.to_string()))?,
         };
-        let record = records.iter().find(|it| it.directory == directory).cloned();
+        let known =
+            services.at(&directory).filter(|it| it.part == ServicePart::Whole).map(|it| it.service);
+        let record = known.map(|it| it.record.clone());
+        let data = known.iter().flat_map(|it| it.data_directories()).cloned().collect();
+        let part = known.and_then(|it| it.part(top));
         let is_active = record.as_ref().map_or(status.as_recorded(rule).is_running, |it| {
             it.running().is_some() || it.order.bar().is_none() && !rule.standbys.is_empty()
         });
@@ -68,7 +82,7 @@ impl SubjectService {
             Some(node) if node.reached != Reached::No => WriterPlace::Elsewhere,
             _ => WriterPlace::Offline,
         };
-        Ok(Self { directory, record, writer: rule.writer.clone(), place, is_active })
+        Ok(Self { directory, record, data, part, writer: rule.writer.clone(), place, is_active })
     }
 
     pub(super) fn whole(&self, now: Index) -> WholeDirectory<'_> {
@@ -129,7 +143,14 @@ impl SubjectService {
 
     /// A command of `pickbox service`.
     pub(super) fn order_command(&self, job: &JobRun<'_>, verb: &str) -> String {
-        let name = self.name().map_or_else(|| job.session.word(&self.directory), shell_word);
+        // The directory of another service would win over the name.
+        let is_shadowed = |name: &&String| {
+            let writers = job.session.status().map(|it| it.writers.as_slice()).unwrap_or_default();
+            writers.iter().any(|it| it.is_service && it.directory == **name)
+                && self.directory.as_bytes() != name.as_bytes()
+        };
+        let name = self.name().filter(|it| !is_shadowed(it));
+        let name = name.map_or_else(|| job.session.word(&self.directory), shell_word);
         self.command(job, &format!("service {verb} {name}"))
     }
 
