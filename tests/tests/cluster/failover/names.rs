@@ -73,7 +73,7 @@ fn the_only_data_directory_is_a_whole_cut_by_each_name() {
         cluster.assert_prints(2, &["service", "stop", word], 0, &["shop is stopped"]);
         cluster.assert_prints(2, &["diff", word, "--at", "@good"], 0, &["table"]);
         cluster.assert_prints(2, &["log", word], 0, &["table"]);
-        let (text, code) = cluster.pickbox(2, &["sync", word]);
+        let (text, code) = cluster.pickbox(0, &["sync", word]);
         assert!(code == Some(0) && !text.contains("warning"), "{text}");
     }
     let to = cluster.root().join("out");
@@ -108,6 +108,7 @@ fn one_of_several_data_directories_keeps_later_files_only_on_request() {
     // The later file is all that differs now.
     refused(&cluster, 0, &restore, "added later would stay");
     cluster.assert_prints(0, &[&restore[..], &["--exact", "--keep-later"]].concat(), 64, &[]);
+    spoil(&cluster);
     cluster.assert_prints(0, &["restore", FILES, "--at", "@good"], 0, &["only a part"]);
     assert_eq!(state(&cluster, FILES_DIRECTORY).0, "old");
 }
@@ -131,8 +132,8 @@ fn a_path_wins_over_a_name_even_after_it_was_deleted() {
 fn reject_names_the_later_writes_before_it_discards_them() {
     let cluster = Cluster::start_with(3, &["--hold-deletes=25,1"]);
     let owner = serve(&cluster, 0);
-    define(&cluster, &[]);
     work(&cluster, 0, &format!("{}; echo first >rows", fill("many")));
+    define(&cluster, &[]);
     work(&cluster, 0, "rm -r many");
     work(&cluster, 0, "echo second >>rows; echo text >post");
     cluster.assert_prints(0, &["status"], 1, &["discards everything"]);

@@ -146,7 +146,7 @@ impl ServiceReview<'_> {
                     .around(at)?;
             let also = obstacle.map(|it| format!(" Also, {it}.")).unwrap_or_default();
             let offer = if offers_part {
-                self.offer_part(service, &moments)
+                self.offer_part(service, moments)
             } else {
                 self.offer(service, &moments)
             };
@@ -277,22 +277,24 @@ impl ServiceReview<'_> {
 
     /// The commands for the whole service, and for one of its data directories without and with its later files. The
     /// safest comes first.
-    fn offer_part(&self, service: &SubjectService, moments: &[WorkingMoment]) -> String {
+    fn offer_part(&self, service: &SubjectService, mut moments: Vec<WorkingMoment>) -> String {
         let job = self.job;
+        // A later moment may have just what the admin wants to take back.
+        moments.retain(|it| it.index <= job.mark.after);
         let alone = |flag: &str| {
             let path = job.session.word(self.request.concern.top);
             service.command(job, &format!("restore {path} --at @{} {flag}", job.mark.after))
         };
         let exact = if moments.is_empty() {
             format!(
-                "No moment nearby was found to which the whole service can be restored. That directory alone can, \
+                "The whole service cannot be restored to that moment or shortly before. That directory alone can, \
                  without the later files. {}",
                 service.steps(job, &self.status.node_id, alone("--exact"))
             )
         } else {
             format!(
                 "{}\nOr only that directory, without the later files, while the service's other data stays as it is now:\n  {}",
-                self.offer(service, moments),
+                self.offer(service, &moments),
                 alone("--exact")
             )
         };
