@@ -220,7 +220,8 @@ impl<'a> Search<'a> {
         }
         // From outside of the folder, a relative word that enters it can only do so through a mount or a link.
         let is_inside = !session.here().is_root();
-        let readings = Vec::from_iter(from_top.into_iter().chain(from_here.filter(|_| is_inside)));
+        let readings: Vec<_> =
+            from_top.into_iter().chain(from_here.filter(|_| is_inside)).collect();
         let is_on_disk = |path: &RelPath| top.join(as_path(path)).symlink_metadata().is_ok();
         (!readings.iter().any(is_on_disk)).then_some(readings)
     }

@@ -37,6 +37,7 @@ use crate::shared::revert::services::cuts::{CutServices, say_loss};
 /// several, one of them is restored alone only if no later files would stay in it, or with --exact or --keep-later.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "restore")]
+#[expect(clippy::struct_excessive_bools, reason = "they are the switches of the command line")]
 pub(crate) struct RestoreArguments {
     /// a file, a directory or a service, or PATH@INDEX with an index that `pickbox log` shows
     #[argh(positional)]
@@ -61,6 +62,20 @@ pub(crate) struct RestoreArguments {
     /// with --json, leave out the files that are unchanged; listing them reads the whole tree
     #[argh(switch)]
     brief: bool,
+}
+
+impl RestoreArguments {
+    /// Refuses flags that do not fit each other, or the moment.
+    fn check_flags(&self, at: Option<&At>) -> Result<(), CliError> {
+        let text = if self.exact && at.is_none() {
+            "--exact needs a moment. Pass --at, or PATH@INDEX."
+        } else if self.exact && self.keep_later {
+            "Pass either --exact or --keep-later, not both."
+        } else {
+            return Ok(());
+        };
+        Err(CliError::Usage(text.to_owned()))
+    }
 }
 
 /// One run of the command.
@@ -109,14 +124,7 @@ fn carry_out(
     rejected: Option<&ServicePin>,
 ) -> Result<Exit, CliError> {
     let (word, at) = meant(&arguments.path, arguments.at.as_deref())?;
-    if arguments.exact && at.is_none() {
-        return Err(CliError::Usage(
-            "--exact needs a moment. Pass --at, or PATH@INDEX.".to_owned(),
-        ));
-    }
-    if arguments.exact && arguments.keep_later {
-        return Err(CliError::Usage("Pass either --exact or --keep-later, not both.".to_owned()));
-    }
+    arguments.check_flags(at.as_ref())?;
     let moment = arguments.at.as_deref().or(arguments.path.get(word.len()..)).unwrap_or_default();
     let word = &service_or_path(shared, word, Access::Revert)?;
     let session = &Session::open(shared, &[word])?;

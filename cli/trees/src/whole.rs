@@ -60,7 +60,7 @@ impl WholeDirectory<'_> {
     }
 
     /// The items in it that were added after the moment, and that a plan leaves.
-    pub fn later<'p>(self, plan: &'p Plan) -> impl Iterator<Item = &'p RelPath> {
+    pub fn later(self, plan: &Plan) -> impl Iterator<Item = &RelPath> {
         let is_later =
             |it: &&LeftPath| matches!(it.reason, LeftReason::Newer | LeftReason::MovedAside(_));
         plan.left

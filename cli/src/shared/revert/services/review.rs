@@ -348,8 +348,8 @@ impl ServiceReview<'_> {
             Likeness::Partial if service.part == Some(ServicePart::OneOfSeveral) => {
                 say(format_args!(
                     "pickbox: this takes back only a part of {title}. Its other data stays as it is now, and may not \
-                 match. To keep them together, restore the whole service with --at and --exact."
-                ))
+                     match. To keep them together, restore the whole service with --at and --exact."
+                ));
             }
             Likeness::Partial => say(format_args!(
                 "pickbox: this takes back only a part of {title}, so a database there may not match the files beside \
