@@ -1,17 +1,36 @@
-# Debian's WordPress on the hosts of network.sh, and the commands of a page about it. The script that sources it sets `page`,
-# has a host `visitor`, and defines `reboot_host HOST`.
+# Debian's WordPress on the hosts of network.sh, and the commands of a page about it. The script that sources it sets `page`
+# and `webs`, has a host `visitor`, and defines `reboot_host HOST`.
 # shellcheck shell=bash disable=SC2154,SC2034
 
 site=http://www.example.org
 html=/var/www/html
 token=
 
+# Lets root reach the other web hosts by their names. Call it before the host starts: allow_ssh HOST
+allow_ssh() {
+  local home=$work/$1/root/.ssh host
+  [[ -e $work/ssh-key ]] || ssh-keygen -q -t ed25519 -N '' -f "$work/ssh-key"
+  install -D -m 600 "$work/ssh-key" "$home/id_ed25519"
+  install -m 600 "$work/ssh-key.pub" "$home/authorized_keys"
+  for host in "${webs[@]}"; do
+    printf 'Host %s\n  HostName %s\n  HostKeyAlias any\n' "$host" "$(address "$host")"
+  done >"$home/config"
+  echo "any $(<"$work/$1/etc/ssh/ssh_host_ed25519_key.pub")" >"$home/known_hosts"
+}
+
+# What the admin of web1 has done: a site with a certificate, in place of Debian's default one. The other hosts keep that.
 configure_nginx() {
-  on "$1" bash -e <<'END'
-cat >/etc/nginx/sites-available/wordpress <<'SITE'
+  on web1 bash -e <<'END'
+cd /etc/nginx
+mkdir tls
+openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=www.example.org -keyout tls/site.key -out tls/site.crt 2>/dev/null
+cat >sites-available/wordpress <<'SITE'
 server {
     listen 80;
+    listen 443 ssl;
     server_name www.example.org;
+    ssl_certificate tls/site.crt;
+    ssl_certificate_key tls/site.key;
     root /var/www/html;
     index index.php;
     location / { try_files $uri $uri/ /index.php?$args; }
@@ -21,7 +40,8 @@ server {
     }
 }
 SITE
-ln -sf ../sites-available/wordpress /etc/nginx/sites-enabled/default
+ln -s ../sites-available/wordpress sites-enabled/
+rm sites-enabled/default
 END
 }
 
@@ -66,6 +86,26 @@ shows() { [[ $(fetch "$1" "$2") == *"$3"* ]]; }
 
 has_bytes() { fetch "$1" "$2" | cmp -s - "$3"; }
 
+# Fails if a visitor gets the source of wp-config.php, with or without the site's name: hides_config HOST
+hides_config() {
+  local url answer
+  for url in "$site" "http://$(address "$1")" "${site/http/https}"; do
+    answer=$(fetch "$1" "$url/wp-config.php" --no-fail --insecure) || fail "$1 does not answer at $url"
+    [[ $answer != *DB_PASSWORD* ]] || fail "$1 serves $url/wp-config.php as text"
+  done
+}
+
+# Fails if another account than root can read the key of the certificate in any file: hides_key HOST
+hides_key() {
+  local line account found
+  line=$(sed -n 5p "$work/web1/etc/nginx/tls/site.key")
+  on "$1" grep -qF -e "$line" /etc/nginx/tls/site.key || fail "$1 lacks the key"
+  for account in www-data nobody; do
+    found=$(on "$1" runuser -u $account -- grep -rlsF -D skip -e "$line" /etc /home /opt /root /run /srv /tmp /var || true)
+    [[ -z $found ]] || fail "$account reads the key on $1: $found"
+  done
+}
+
 # Runs commands as they are pasted, without `set -e`: run HOST COMMANDS
 run() {
   local printed
@@ -73,7 +113,7 @@ run() {
     reboot_host "$1"
     return
   fi
-  printed=$(on "$1" timeout 400 bash -c "${2//pickbox-join-1\/.../$token}" 2>&1 </dev/null) || fail "$1# $2"$'\n'"$printed"
+  printed=$(on "$1" timeout 400 bash -c "cd /root; ${2//pickbox-join-1\/.../$token}" 2>&1 </dev/null) || fail "$1# $2"$'\n'"$printed"
   if [[ $printed =~ pickbox-join-1/[^[:space:]]+ ]]; then token=${BASH_REMATCH[0]}; fi
   printf '%s# %s\n%s\n' "$1" "$2" "$printed" >>"$work/transcript"
 }

@@ -26,7 +26,7 @@ fn renew(host: &WebHost, number: u32) {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_renewed_certificate_goes_live_only_with_its_key() {
-    if lacks(&["nginx", "openssl", "pgrep"]) {
+    if lacks(&["curl", "nginx", "openssl", "pgrep"]) {
         return;
     }
     let cluster = Cluster::start(2);
@@ -50,6 +50,12 @@ fn a_renewed_certificate_goes_live_only_with_its_key() {
         }
     };
     await_serial([1, 1]);
+
+    // The scripts of a site on port 80 must not be served as text on this port.
+    hosts[0].write("var/www/html/config.php", "<?php $password = 1;");
+    let url = format!("https://127.0.0.1:{}/config.php", ports[0]);
+    let status = hosts[0].try_run(&format!("curl -sk -o /dev/null -w '%{{http_code}}' {url}"));
+    assert_eq!(status.as_deref(), Ok("404"));
 
     // Half of a renewal.
     let live_chain =

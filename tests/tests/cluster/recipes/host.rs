@@ -95,6 +95,7 @@ impl WebHost {
         host.replace("hook add ", &format!("hook add --quiet-time {}ms ", QUIET.as_millis()));
         if !rustix::process::geteuid().is_root() {
             host.replace("-o www-data -g www-data", "");
+            host.replace("--chown=:www-data", "");
         }
         host.install_packages();
         host

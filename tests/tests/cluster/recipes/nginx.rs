@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::net::TcpListener;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt, symlink};
 
 use pickbox_tests::cluster::Cluster;
 use pickbox_tests::needs::lacks;
@@ -96,6 +96,27 @@ fn a_debian_site_with_php_is_served_after_the_recipe_and_after_each_failure_of_i
         assert!(host.path(DROP_IN).exists());
         host.await_page(&cluster, "42");
     }
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_linked_key_that_only_its_directory_protects_stays_private() {
+    if lacks(&["nginx"]) {
+        return;
+    }
+    let cluster = Cluster::start(1);
+    let host = &WebHost::all(&cluster)[0];
+    host.write("etc/ssl/private/keys/site.key", "secret");
+    host.run(
+        "chmod -R a+rX /etc/ssl/private /etc/nginx/snippets
+         chmod 700 /etc/ssl/private
+         ln -s /etc/ssl/private/keys/site.key /etc/nginx/site.key
+         ln -s /etc/ssl/private/keys /etc/nginx/snippets/keys",
+    );
+    host.follow("nginx", "On one host");
+    let mode = |path| cluster.path(0, path).metadata().unwrap().permissions().mode() & 0o777;
+    let copies = ["nginx/site.key", "nginx/snippets/keys", "nginx/snippets"];
+    assert_eq!(copies.map(mode), [0o600, 0o700, 0o755]);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! `examples/release`.
 
+use std::os::unix::fs::PermissionsExt;
+
 use pickbox_tests::cluster::Cluster;
 use pickbox_tests::needs::lacks;
 
@@ -40,9 +42,13 @@ fn only_a_whole_release_that_works_is_served() {
     assert!(error.contains("403"), "{error}");
     await_pages("one1");
 
+    hosts[0].run("install -m 600 /dev/null /var/tmp/build/.env");
     deploy("four", "echo 4;").unwrap();
     await_pages("four4");
     assert_eq!(hosts[1].get("/.checksums").unwrap_err(), "status 404");
+    assert_eq!(hosts[1].get("/.env").unwrap_err(), "status 404");
+    let secret = hosts[1].path("var/www/site/.env").metadata().unwrap();
+    assert_eq!(secret.permissions().mode() & 0o777, 0o640);
 
     hosts[1].follow("release", "Removing it");
     hosts[1].assert_no_recipe();
