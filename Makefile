@@ -29,7 +29,7 @@ CASES ?=
 # 1: `make lone` kills daemons meanwhile.
 KILLS ?= 0
 # The released commits that `make test-upgrade` starts from, oldest first, and how often it upgrades and goes back.
-FROM ?= 9fa7bc2 ab6a817 030526e 5a7a675 b27f6bd
+FROM ?= 9fa7bc2 ab6a817 030526e 5a7a675 b27f6bd c873e46
 RUNS ?= 1
 # 1: it also upgrades this version to one with a further level, which takes another build.
 NEXT_LEVEL ?= 1

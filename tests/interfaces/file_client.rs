@@ -18,6 +18,7 @@ use pickbox_admin::files::{
 use pickbox_admin::node::{Freshness, Scope};
 use pickbox_admin::{Code, StatusReport};
 use pickbox_store::content_id::ContentId;
+use pickbox_store::cuts::open::PauseReport;
 use pickbox_store::cuts::{PauseAnswer, PauseMessage};
 use pickbox_store::files::{Check, Expect, Index, Source, Step, Transaction};
 use pickbox_store::name::{Name, RelPath};
@@ -91,9 +92,11 @@ const _: fn(&mut Client, &RelPath, Terms, In, Told) -> Answer<Index> = Client::p
 const _: fn(&mut Client, &RelPath, Bits, Terms, In, Told) -> Answer<Index> = Client::put_as;
 const _: fn(&mut Client, u64, u64, usize) -> Answer<Vec<u8>> = Client::read;
 const _: fn(&mut Client, &RelPath, &RelPath, Terms) -> Answer<Index> = Client::rename;
+const _: fn(&mut Client, &PauseReport, Duration) -> Answer<PauseAnswer> = Client::report_pause;
 const _: fn(&mut Client, Freshness) -> Answer<SnapshotList> = Client::snapshots;
 const _: fn(&mut Client, &RelPath, Freshness) -> Answer<EntryAnswer> = Client::stat;
 const _: fn(&mut Client, Duration) -> Answer<StatusReport> = Client::status;
+const _: fn(Client) -> Client = Client::taking_trees;
 const _: fn(&mut Client, Transaction) -> Answer<Index> = Client::transact;
 const _: fn(&mut Client, &RelPath, Index) -> Answer<Index> = Client::unlock;
 const _: fn(&Client, Option<Index>, Scope, &RelPath, Duration) -> Answer<Index> = Client::wait;

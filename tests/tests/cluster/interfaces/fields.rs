@@ -16,7 +16,15 @@ const AS: &str = " | as: ";
 /// How often two answers are compared: what nodes say changes between them.
 const TRIES: usize = 10;
 /// Fields that map names to values: the names are no promise (docs/reference/protocol.md).
-const MAPS: [&str; 4] = ["counters", "histograms", "writers[].lag_ms", "service.hosts"];
+const MAPS: [&str; 7] = [
+    "counters",
+    "histograms",
+    "writers[].lag_ms",
+    "service.hosts",
+    "[].hosts",
+    "conditions",
+    "notices",
+];
 
 /// What is true of the answers to all questions of these lines.
 pub(super) fn of_lines(lines: &[String], asked: &Asked) -> BTreeSet<String> {

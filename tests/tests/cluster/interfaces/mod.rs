@@ -11,6 +11,7 @@ mod defaults;
 mod fields;
 mod library;
 mod lists;
+mod services;
 
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
@@ -168,7 +169,7 @@ fn words_taken(words: &List, report: &Value) -> BTreeSet<String> {
     words.names().into_iter().filter(is_taken).map(str::to_owned).collect()
 }
 
-/// Three nodes with files, a snapshot, a rule, a lock, a hook, a conflict, and deletions that the first one holds.
+/// Three nodes with files, a snapshot, a rule, a lock, a hook, a service, a conflict, and deletions that the first one holds.
 fn eventful_cluster(dashboard: u16) -> Cluster {
     let dashboard = format!("--dashboard-port={dashboard}");
     let cluster = Cluster::start_with(3, &[&dashboard, "--hold-deletes=5,10"]);
@@ -188,6 +189,7 @@ fn eventful_cluster(dashboard: u16) -> Cluster {
     for change in ["SNAPSHOT CREATE first", "RULE SET conflicts=hidden /hidden", hook] {
         assert!(cluster.ask(0, change).unwrap().starts_with("OK "), "{change}");
     }
+    services::record_takeover(&cluster);
     quarrel(&cluster, "note");
     for path in &held {
         fs::remove_file(path).unwrap();

@@ -1,5 +1,7 @@
 //! What a released version stored opens in this one, whole.
 
+mod eleven;
+
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -191,7 +193,11 @@ impl Sample {
 
     fn logs(&self) -> String {
         let log = |number| fs::read_to_string(self.root.join(format!("log{number}")));
-        (1..=3).chain(11..=13).map(|number| log(number).unwrap_or_default()).collect()
+        (1..=3)
+            .chain(11..=13)
+            .chain(21..=23)
+            .map(|number| log(number).unwrap_or_default())
+            .collect()
     }
 }
 
@@ -343,16 +349,33 @@ fn what_the_fifth_release_stored_opens_whole() {
     opens_with_writers("b27f6bd.tar.xz");
 }
 
-/// That sample has a second cluster in `ten`, with four services, kept cuts and a pinned one. The writer of `live` was
-/// killed, and web3 has missed its last cuts, one of which has several entries.
+/// The same cluster as 0.6.0 left it, at level 11.
+#[test]
+#[ignore = "make test-cluster"]
+fn what_the_sixth_release_stored_opens_whole() {
+    opens_with_writers("c873e46.tar.xz");
+}
+
 #[test]
 #[ignore = "make test-cluster"]
 fn the_services_of_the_fifth_release_keep_their_records_and_cuts() {
+    keeps_records_and_cuts("b27f6bd.tar.xz");
+}
+
+#[test]
+#[ignore = "make test-cluster"]
+fn the_services_of_the_sixth_release_keep_their_records_and_cuts() {
+    keeps_records_and_cuts("c873e46.tar.xz");
+}
+
+/// A sample of 0.5.0 or later has a second cluster in `ten`, with four services, kept cuts and a pinned one. The writer of
+/// `live` was killed, and web3 has missed its last cuts, one of which has several entries.
+fn keeps_records_and_cuts(archive: &str) {
     if !are_wanted() || lacks(&["xz"]) {
         return;
     }
     let mut network = Network::new();
-    let mut sample = Sample::new(network.add_host(), "b27f6bd.tar.xz");
+    let mut sample = Sample::new(network.add_host(), archive);
     let (root, manifest) = (sample.root.clone(), sample.manifest()["ten"].take());
     let has_files = |path: &str, name: &str| {
         let entries = manifest[name].as_object().unwrap().iter();
@@ -365,8 +388,9 @@ fn the_services_of_the_fifth_release_keep_their_records_and_cuts() {
     sample.await_that(|| sample.ask(12, "LOCAL STAT live").is_some_and(|it| it.starts_with("OK")));
     for (line, name) in [("SERVICE LIST local", "services"), ("LOCAL SNAPSHOT LIST", "snapshots")] {
         let mut answer = sample.json(12, line);
-        // Clients of 0.4.0 fail on the kind `held`, so the field `pins` says that now (`upgrading.md`).
-        let pins = answer.get("pins").and_then(Value::as_array).cloned().unwrap_or_default();
+        // 0.5.0 answered with the kind `held`. Clients of 0.4.0 fail on that, so the field `pins` says it now (`upgrading.md`).
+        let pins = answer.get("pins").filter(|_| manifest[name].get("pins").is_none());
+        let pins = pins.and_then(Value::as_array).cloned().unwrap_or_default();
         let snapshots = answer.get_mut("snapshots").and_then(Value::as_array_mut);
         for pinned in snapshots.into_iter().flatten().filter(|it| pins.contains(&it["name"])) {
             pinned["kind"] = "held".into();
