@@ -8,14 +8,14 @@ token=
 
 # Lets root reach the other web hosts by their names. Call it before the host starts: allow_ssh HOST
 allow_ssh() {
-  local home=$work/$1/root/.ssh host
+  local home=$work/$1/root host
   [[ -e $work/ssh-key ]] || ssh-keygen -q -t ed25519 -N '' -f "$work/ssh-key"
-  install -D -m 600 "$work/ssh-key" "$home/id_ed25519"
-  install -m 600 "$work/ssh-key.pub" "$home/authorized_keys"
+  install -D -m 600 "$work/ssh-key" "$home/.ssh/id_ed25519"
+  install -m 600 "$work/ssh-key.pub" "$home/.ssh/authorized_keys"
   for host in "${webs[@]}"; do
     printf 'Host %s\n  HostName %s\n  HostKeyAlias any\n' "$host" "$(address "$host")"
-  done >"$home/config"
-  echo "any $(<"$work/$1/etc/ssh/ssh_host_ed25519_key.pub")" >"$home/known_hosts"
+  done >"$home/.ssh/config"
+  echo "any $(<"$work/$1/etc/ssh/ssh_host_ed25519_key.pub")" >"$home/.ssh/known_hosts"
 }
 
 # What the admin of web1 has done: a site with a certificate, in place of Debian's default one. The other hosts keep that.
