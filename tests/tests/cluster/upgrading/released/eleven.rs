@@ -5,8 +5,9 @@
 
 use std::fs::{self, File};
 use std::process::Stdio;
-use std::time::SystemTime;
+use std::time::UNIX_EPOCH;
 
+use pickbox_raft::clock;
 use pickbox_store::content_id::ContentId;
 use pickbox_tests::cluster::hosts::{Network, are_wanted};
 use pickbox_tests::needs::lacks;
@@ -42,8 +43,9 @@ fn the_sixth_release_keeps_its_patches_parts_alerts_and_saved_setup() {
 
 /// The cuts of the last hour expire by the times of their patches.
 fn renew_patches(sample: &Sample) {
+    let now = UNIX_EPOCH + clock::wall();
     for patch in fs::read_dir(sample.root.join("eleven/.db1.pickbox/history/patches")).unwrap() {
-        File::open(patch.unwrap().path()).unwrap().set_modified(SystemTime::now()).unwrap();
+        File::open(patch.unwrap().path()).unwrap().set_modified(now).unwrap();
     }
 }
 
