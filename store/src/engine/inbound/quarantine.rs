@@ -271,17 +271,22 @@ impl Engine {
             return self.return_to_folder(id, row);
         }
         if self.is_edit(&row)? {
-            if self.put_back_displaced(id, &row)? {
-                return Ok(());
-            }
-            if self.mounts.shows_file(&stat) {
-                // The mount follows the file into the folder. From here, each save would make another conflict copy.
-                return self.return_to_folder(id, row);
-            }
-            self.pending.queue(id);
-            return Ok(());
+            return self.send_late_edit(id, row, &stat);
         }
         self.finish_displaced(id, &row)
+    }
+
+    /// Starts the edit of a displaced file on its way to the log, unless another host is the writer of its directory.
+    fn send_late_edit(&mut self, id: LocalId, row: Placed, stat: &Stat) -> Result<(), Fatal> {
+        if self.put_back_displaced(id, &row)? {
+            return Ok(());
+        }
+        if self.mounts.shows_file(stat) {
+            // The mount follows the file into the folder. From here, each save would make another conflict copy.
+            return self.return_to_folder(id, row);
+        }
+        self.pending.queue(id);
+        Ok(())
     }
 
     /// Has a row that waits for its name placed, and returns whether that settles it. Its content is read after it is back
