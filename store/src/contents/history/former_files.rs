@@ -441,7 +441,10 @@ mod tests {
             &|history| assert_eq!(history.drop_damaged(content), Ok(Damage::Write)),
             &|history| assert_eq!(history.drop_object(content).unwrap().count, 0),
             &|history| {
-                assert_eq!(history.evict(&index.reader(), HistorySize::default()).unwrap().count, 0)
+                assert_eq!(
+                    history.evict(&index.reader(), HistorySize::default()).unwrap().count,
+                    0
+                );
             },
         ];
         for remove in removals {
