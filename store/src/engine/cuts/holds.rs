@@ -136,8 +136,13 @@ impl Step<'_> {
         for (directory, guards) in &mut all {
             // A cut on its way may bring the new files, or the pin.
             let phase = self.cuts.services.get(directory).and_then(|it| it.phase());
+            let is_sending = matches!(phase, Some(Phase::Sending));
+            // So may the next one, which takes long on a slow disk. But cuts can also keep failing.
+            let awaits_cut = self.cuts.unsent_since_ms(directory).is_some()
+                && !guards.committed.is_out_of_time(self.now_ms);
             if guards.committed.review_ms().is_some_and(|due_ms| due_ms <= self.now_ms)
-                && !matches!(phase, Some(Phase::Sending))
+                && !is_sending
+                && !awaits_cut
                 && guards.late_pin.is_none()
                 && let Some(change) = guards.committed.review(
                     ServiceKey::of(directory),

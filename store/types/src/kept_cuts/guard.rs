@@ -176,6 +176,12 @@ impl CutGuard {
         self.undecided.map(|it| it.review_ms)
     }
 
+    /// Whether a decision has been put off for the longest time.
+    #[must_use]
+    pub fn is_out_of_time(&self, now_ms: u64) -> bool {
+        self.undecided.is_some_and(|it| now_ms >= it.since_ms + UNDECIDED_MS_MAX)
+    }
+
     /// Decides whether the deletions so far are a mass change that has to be pinned now.
     pub fn review(
         &mut self,

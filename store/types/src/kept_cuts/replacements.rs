@@ -163,6 +163,8 @@ struct NewFile {
     content: FileContent,
     /// Whether a copy of it has taken the place of another file.
     is_copied: bool,
+    /// Whether it has followed a deleted file in a directory that stays, as the segments of a log do.
+    is_recycled: bool,
     /// The position of an equal file that its own cut has put in place. One of the two is the copy.
     twin: Option<usize>,
 }
@@ -282,7 +284,9 @@ impl<'a> Replay<'a> {
             || original.is_some_and(|it| self.fill_vacancy(&arrival.path, self.created(Some(it))))
             || self.fill_vacancy(&arrival.path, number);
         // The files that only the new version has replace nothing, but they are a part of it.
-        let takes_place = is_successor || self.left_directory_above(&arrival.path).is_some();
+        let is_in_new_directory = self.left_directory_above(&arrival.path).is_some();
+        let takes_place = is_successor || is_in_new_directory;
+        let is_recycled = is_successor && !arrival.overwrites && !is_in_new_directory;
         let is_placed_copy = takes_place && original.is_some();
         if let Some(original) = original.filter(|_| is_placed_copy) {
             self.note_copied(&arrival.path, original);
@@ -295,7 +299,14 @@ impl<'a> Replay<'a> {
             None => (!arrival.overwrites).then_some(number),
         };
         if let Some(created) = created {
-            let file = NewFile { created, written: number, content, is_copied: false, twin: None };
+            let file = NewFile {
+                created,
+                written: number,
+                content,
+                is_copied: false,
+                is_recycled,
+                twin: None,
+            };
             self.add(&arrival.path, file);
         }
         takes_place
@@ -388,10 +399,10 @@ impl<'a> Replay<'a> {
         self.replaced
     }
 
-    /// Lets each new file that is not copied yet stand for a deleted one, wherever it is.
+    /// Lets each new file that has no use yet stand for a deleted one, wherever it is.
     fn assign_waiting_files(&mut self) {
         let existing = self.by_path.values().filter_map(|it| Some((self.new_files.get(*it)?, *it)));
-        let waiting = existing.filter(|(file, _)| !file.is_copied);
+        let waiting = existing.filter(|(file, _)| !file.is_copied && !file.is_recycled);
         let mut waiting: BTreeSet<_> = waiting.map(|(file, it)| (file.created, it)).collect();
         for departure in &self.deleted {
             let newest = waiting.range(..(departure.left + 1, 0)).next_back().copied();
