@@ -99,7 +99,9 @@ impl Search {
 
     fn note(&mut self, path: &RelPath, view: &mut impl AttributeView) -> Result<(), Fatal> {
         if let Look::Known(names) = view.look_at(path)? {
-            names.iter().for_each(|name| self.examples.insert(name, path));
+            for name in &names {
+                self.examples.insert(name, path);
+            }
         }
         Ok(())
     }
