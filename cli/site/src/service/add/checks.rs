@@ -322,18 +322,18 @@ impl Addition {
         if survey.attributes.len() > ATTRIBUTE_NAMES_MAX {
             list += ", and others";
         }
-        let mut text = format!(
+        // The rule does not exist until the upgrade is finished.
+        let acceptance = if self.level().is_none_or(|it| it >= Level::UPKEEP) {
+            let command = accepting_command(&self.note.directory);
+            let folder = shell_path(&self.note.folder);
+            format!(", or accept their loss with `{command} --folder {folder}`")
+        } else {
+            String::new()
+        };
+        Some(format!(
             "these extended attributes are not replicated, so a move or takeover drops them: {list}. Remove them and \
-             keep the service from setting them"
-        );
-        if self.level().is_none_or(|it| it >= Level::UPKEEP) {
-            let flag = format!("--folder {}", shell_path(&self.note.folder));
-            text += &format!(
-                ", or accept their loss with `{} {flag}`",
-                accepting_command(&self.note.directory)
-            );
-        }
-        Some(text + ".")
+             keep the service from setting them{acceptance}."
+        ))
     }
 
     /// Every member stores the data, whether it runs the service or not.
