@@ -105,7 +105,7 @@ fn unpack(directory: &str, version: u32) -> String {
     )
 }
 
-/// The steps are those of WordPress, from version 6.3 on and before it. Each is a cut of its own.
+/// The old version is moved away or deleted, and the new one is moved or copied. Each step is a cut of its own.
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn the_update_of_a_large_plugin_pins_nothing_and_its_deletion_does() {
