@@ -442,14 +442,12 @@ impl World {
         for host in &self.hosts {
             host.check_patches()?;
             for (path, body) in bodies(&host.fs, "state/history") {
+                // The name of a duplicate has its inode number after the hash.
+                let hash = path.rsplit('/').next().and_then(|name| name.split('.').next());
                 if let Some(content) = content_of(&body)
                     && !path.starts_with("packs/")
                     && !path.starts_with("patches/")
-                    && path
-                        .get(path.len().saturating_sub(64)..)
-                        .and_then(ContentId::parse_hex)
-                        .map(plain)
-                        != Some(content)
+                    && hash.and_then(ContentId::parse_hex).map(plain) != Some(content)
                 {
                     return Err(format!("the history of host {} has {body:?} at {path}", host.at));
                 }

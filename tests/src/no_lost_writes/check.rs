@@ -66,7 +66,8 @@ impl Found {
                     return;
                 }
                 let hash = hash(&bytes);
-                if path.file_name().is_some_and(|name| name.to_string_lossy() != hex(&hash)) {
+                // The name of a duplicate has its inode number after the hash.
+                if path.file_stem().is_some_and(|name| name.to_string_lossy() != hex(&hash)) {
                     found.misnamed.push(path.clone());
                 }
                 found.history.entry(hash).or_default().push(path);
