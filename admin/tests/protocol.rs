@@ -51,7 +51,7 @@ fn requests_may_come_in_pieces() {
         }
         // In one piece: a server that has answered everything it received closes.
         stream.write_all(b"\nLOG ").unwrap();
-        let mut first = vec![0; serde_json::to_string(&report()).unwrap().len() + 1];
+        let mut first = vec![0; serde_json::to_string(&report().as_json()).unwrap().len() + 1];
         stream.read_exact(&mut first).unwrap();
         stream.write_all(b"a\n").unwrap();
         assert_eq!(read_all(stream), "ERROR not-found: no such file\n");

@@ -12,7 +12,9 @@ use rustix::io::Errno;
 use super::origin::{Origin, Suspicion, is_written};
 use super::{HistoryStore, lock, names, packs, whole_blocks};
 use crate::content_id::ContentId;
+use crate::contents::staging::hash_file_with;
 use crate::folder::{Dir, FolderError, Stat, WriteWatch};
+use crate::hasher::Hasher;
 use crate::name::Name;
 use crate::record::FileId;
 
@@ -87,6 +89,13 @@ fn content_in(name: &Name) -> Option<ContentId> {
     ContentId::parse_hex(str::from_utf8(name.as_bytes()).ok()?.split('.').next()?)
 }
 
+/// Whether a duplicate has the bytes that its name says. One that cannot be read now counts as intact.
+fn is_intact(dir: &Dir, duplicate: &FormerFile) -> bool {
+    let Ok(file) = dir.open_read(&duplicate.name) else { return true };
+    let hashed = hash_file_with(&file, Hasher::like(duplicate.content));
+    !hashed.is_ok_and(|(found, _)| found != duplicate.content)
+}
+
 /// Finding the files that programs have written to.
 impl HistoryStore {
     /// Takes the files that programs have written to before this call. Each must go to [`Self::give_back`].
@@ -156,8 +165,11 @@ impl HistoryStore {
             let file = FormerFile { name, ..examined.as_former_file(content) };
             if is_written {
                 self.former().written.push(file);
-            } else {
+            } else if is_intact(&dir, &file) {
                 found.push((examined.stat.ctime, file));
+            } else {
+                // A power outage has torn it, and no mount has survived that.
+                dir.unlink(&file.name)?;
             }
         }
         found.sort_by_key(|(since, _)| *since);
@@ -466,6 +478,17 @@ mod tests {
         mount.set_modified(std::time::UNIX_EPOCH).unwrap();
         assert_eq!(rig.history.drop_damaged(ContentId::of(OLD)), Ok(Damage::Corruption));
         assert!(!is_kept(&mount));
+        assert_eq!(rig.written(), []);
+    }
+
+    #[test]
+    fn a_start_deletes_a_duplicate_that_a_power_outage_has_torn() {
+        let mut rig = Rig::new();
+        let [_object, torn, intact] = [1, 2, 3].map(|ordinal| rig.displace(ordinal));
+        save(&torn);
+        torn.set_modified(std::time::UNIX_EPOCH).unwrap();
+        rig.restart();
+        assert!(!is_kept(&torn) && is_kept(&intact));
         assert_eq!(rig.written(), []);
     }
 
