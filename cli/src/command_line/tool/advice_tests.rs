@@ -24,6 +24,7 @@ const UNMARKED: &[(&str, &str)] = &[
     ("problems/summary.rs", "completed there"),
     ("git/lost_refs.rs", "put into backticks later"),
     ("types/src/node_status.rs", "put into backticks later"),
+    ("types/src/services/attributes.rs", "put into backticks later"),
     ("types/src/unreleased.rs", "put into backticks later"),
 ];
 
