@@ -22,7 +22,9 @@ impl UsedAccount {
     /// `None` while the name service has no answer.
     fn look_up(&self, accounts: &mut Accounts) -> Option<LocalAccount> {
         match self {
-            Self::Owner(kind, account) => accounts.local_owner(*kind, account, account.id()).ok(),
+            // No number is passed as held. The result has to be the number that an entry is given, which may be a kept
+            // one: otherwise its mark would vouch for an owner that it does not have.
+            Self::Owner(kind, account) => accounts.local_owner(*kind, account, 0).ok(),
             Self::Listed(kind, who) => accounts.local_principal(*kind, who).ok(),
         }
     }
@@ -220,6 +222,12 @@ mod tests {
     #[test]
     fn a_renamed_account_keeps_its_files() {
         assert_eq!(users("app", [&[("app", 101)], &[("renamed", 101)]]), [Some(101); 2]);
+    }
+
+    /// With the log's number in its mark, such an entry would not be corrected if the account came back with that number.
+    #[test]
+    fn a_deleted_account_counts_with_the_number_that_its_files_keep() {
+        assert_eq!(users("app", [&[("app", 100)], &[]]), [Some(100); 2]);
     }
 
     #[test]
