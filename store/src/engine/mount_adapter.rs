@@ -36,8 +36,7 @@ impl From<StrayLink> for NotFollowed {
 impl Engine {
     /// Takes in new mounts, and the saves through mounts of old versions.
     pub(super) fn mounts_pass(&mut self) -> Result<(), Fatal> {
-        let changes = self.mounts.poll(&self.disk.folder);
-        self.follow_mounts(changes);
+        self.poll_mounts();
         // Before that, a file in quarantine would be judged by a log or by rows that are not complete yet.
         if self.is_live() && !self.is_recovering() {
             for file in self.disk.history.take_written() {
@@ -45,6 +44,12 @@ impl Engine {
             }
         }
         Ok(())
+    }
+
+    /// Takes in what was mounted or unmounted since the last call.
+    pub(super) fn poll_mounts(&mut self) {
+        let changes = self.mounts.poll(&self.disk.folder);
+        self.follow_mounts(changes);
     }
 
     fn follow_mounts(&mut self, MountChanges { mounted, unmounted }: MountChanges) {
@@ -56,6 +61,13 @@ impl Engine {
             self.ask_watch(WatchRequest::Examine(point));
         }
         for point in unmounted {
+            // A `sync` that follows the unmount must not be told of the refusals from before it.
+            let stuck = &self.inbound.stuck;
+            for &id in stuck.blocked() {
+                if stuck.refused_at(id).is_some_and(|path| path.is_within(&point)) {
+                    self.inbound.unplaced.insert(id);
+                }
+            }
             // A program that had its working directory beneath the mount may have changed files there.
             self.ask_watch(WatchRequest::Examine(point.clone()));
             self.ask_watch(WatchRequest::Rescan(point));

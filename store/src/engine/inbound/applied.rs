@@ -27,6 +27,8 @@ impl Engine {
         for entry in entries {
             self.apply_entry(entry)?;
         }
+        // A mount wakes nobody, so these entries may be the first event after it.
+        self.poll_mounts();
         self.place_all()?;
         self.propose()?;
         self.report_progress()

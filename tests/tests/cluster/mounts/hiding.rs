@@ -16,6 +16,11 @@ fn reports_mount(cluster: &Cluster, node: usize) -> bool {
     reasons.iter().any(|it| it.node_id == "node2" && it.text.contains("hides replicated files"))
 }
 
+/// The first node shows the last report that it has of the second, which may be older than a command's answer.
+fn await_report_elsewhere(cluster: &Cluster) {
+    cluster.await_that("the other host reports the mount", |it| reports_mount(it, 0));
+}
+
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn no_command_vouches_for_what_a_mount_hides() {
@@ -39,7 +44,7 @@ fn no_command_vouches_for_what_a_mount_hides() {
         cluster.assert_prints(0, &["sync", "uploads"], 1, &[HIDES, ".pickboxignore"]);
         cluster.assert_prints(1, &["status"], 1, &["uploads: a mount hides"]);
         cluster.assert_prints(1, &["fsck"], 1, &["uploads on node2: a mount hides"]);
-        assert!(reports_mount(&cluster, 0));
+        await_report_elsewhere(&cluster);
 
         drop(mount);
         cluster.assert_prints(1, &["sync"], 0, &[]);
@@ -111,7 +116,8 @@ fn a_mount_on_an_empty_or_ignored_directory_is_no_problem_until_it_hides_a_file(
 
     cluster.write(0, "empty/file", "new");
     cluster.assert_prints(0, &["sync"], 1, &["empty on node2", HIDES]);
-    assert!(reports_mount(&cluster, 0));
+    assert!(reports_mount(&cluster, 1));
+    await_report_elsewhere(&cluster);
 }
 
 #[test]

@@ -26,13 +26,14 @@ const CALLS_MAX: [(&str, u64); 7] = [
 
 /// The same for files that are replaced. Each also gets a name in staging, and its old version is checked for a
 /// change of permissions, read and kept. Its size is that of an SQLite database, so its header is read first.
+/// A last look after its move to the history finds a save that came through a mount meanwhile.
 const REPLACING_CALLS_MAX: [(&str, u64); 7] = [
     ("renameat2", 31),
     ("openat2", 69),
     ("pwrite64", 38),
     ("pread64", 29),
     ("fchownat", 1),
-    ("statx", 164),
+    ("statx", 174),
     ("fdatasync", 1),
 ];
 
