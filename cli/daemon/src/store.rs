@@ -44,9 +44,7 @@ impl Store {
         accounts: Accounts,
     ) -> Result<Self, AnyError> {
         let me = &parts.me;
-        let history = Arc::new(
-            HistoryStore::open(state.child("history")?)?.limited_to(options.history_size.bytes()),
-        );
+        let history = Arc::new(state.history()?.limited_to(options.history_size.bytes()));
         let staging_dir = state.child("staging")?;
         let recovered = staging::recover(&staging_dir)?;
         let (contents, commands) = bounded(CONTENT_QUEUE_MAX);

@@ -89,7 +89,7 @@ use rustix::io::Errno;
 pub use socket::SocketState;
 pub use space::{Space, free_bytes};
 pub use write::{NewFile, Properties, UNFINISHED_FILE};
-pub use write_watch::{WriteWatch, Writes};
+pub use write_watch::{Probe, WriteWatch, Writes};
 pub use xattrs::{ReplicatedAttributes, UserAttributes};
 
 use pickbox_types::name::{DEPTH_MAX, Name, RelPath};

@@ -6,7 +6,7 @@
 //! [patches](crate::patches) are kept as those.
 //!
 //! A program may still reach a displaced file through a mount. An object that it has written to is never deleted: it goes
-//! back to the folder (`origin`, `former_files`).
+//! back to the folder (`origin`, `former_files`). Nor is a file deleted while it may be mounted (`leaving`).
 //!
 //! Contents that a snapshot pins stay. The rest is bounded (`room`, `quota`), and shrinks before anything else is refused for
 //! lack of bytes or inodes (`trimming` for objects, `recycling` for packs). Most versions of a busy file stay only until
@@ -19,6 +19,7 @@ mod copying;
 mod durability;
 mod exempt;
 mod former_files;
+mod leaving;
 mod origin;
 mod pack_format;
 mod packs;
@@ -69,6 +70,8 @@ const SCRATCH: &str = "scratch";
 #[derive(Debug)]
 pub struct HistoryStore {
     dir: Dir,
+    /// A directory on the folder's mount, if `dir` is on another one and gets only copies.
+    near: Option<Dir>,
     /// The owner of the directory, who gets the objects.
     owner: Ids,
     /// Held while a content is added or removed, or the scratch file exists. It is taken before the other locks.
@@ -197,6 +200,15 @@ impl HistoryStore {
     /// # Errors
     /// When it cannot be read.
     pub fn open(dir: Dir) -> Result<Self, FolderError> {
+        Self::open_with(dir, None)
+    }
+
+    /// Opens a directory that may be on another mount than the folder. In that case `near` is a directory on the
+    /// folder's mount, in which the originals of the copies wait until no program uses them.
+    ///
+    /// # Errors
+    /// When it cannot be read.
+    pub(crate) fn open_with(dir: Dir, near: Option<Dir>) -> Result<Self, FolderError> {
         let usage = Usage {
             held: HistorySize::default(),
             pinned: HistorySize::default(),
@@ -227,6 +239,7 @@ impl HistoryStore {
             former: Mutex::default(),
             patches: Arc::new(PatchStore::open(dir.reopen()?)?),
             dir,
+            near,
             moves: Mutex::new(()),
             usage: Mutex::new(usage),
             has_reflinks: AtomicBool::new(false),
@@ -468,7 +481,10 @@ impl HistoryStore {
             Err(FolderError::Exists(_)) => {
                 self.renew(from, name, stat, content)?;
                 let old = HistorySize::one(bytes_on_disk(from, name, &from.stat(name)?));
-                self.retire_duplicate(from, name, content)?;
+                self.let_go(from, name, content)?;
+                if self.former().leaving.has_whole_batch() {
+                    self.request_trim();
+                }
                 (Stored::Known, old)
             }
             Err(error) => return Err(error),
@@ -674,7 +690,9 @@ impl HistoryStore {
         if self.patches.forget(content) {
             self.request_trim();
         }
-        self.unlink_object(content)
+        self.set_aside_if_written(content, Suspicion::None)?;
+        self.drop_leaving(content)?;
+        self.remove_object(content, unlink)
     }
 
     /// Removes an object that does not match its name. A copy in a pack stays.
@@ -691,12 +709,10 @@ impl HistoryStore {
         Ok(Damage::Corruption)
     }
 
-    /// Deletes the object of a content and its duplicates, except those that a program has written to. The caller holds
-    /// `moves`.
-    fn unlink_object(&self, content: ContentId) -> Result<Evicted, FolderError> {
+    /// Takes an object out of the history to make room. [`Self::delete_unused`] must follow. The caller holds `moves`.
+    fn evict_object(&self, content: ContentId) -> Result<Evicted, FolderError> {
         self.set_aside_if_written(content, Suspicion::None)?;
-        self.drop_duplicates(|it| it == content)?;
-        self.remove_object(content, unlink)
+        self.remove_object(content, |dir, object| self.let_go(dir, object, content).map(|()| true))
     }
 
     /// Takes an object out of the history by `remove`, which returns whether it did. The caller holds `moves`.

@@ -8,7 +8,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::inbound::displaced::kept_name;
 use crate::engine::mounts::MountChanges;
 use crate::engine::mounts::covered::Covered;
-use crate::engine::mounts::saves::{notice, saved_name};
+use crate::engine::mounts::saves::{Save, notice, saved_name};
 use crate::engine::ports::WatchRequest;
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
@@ -42,6 +42,7 @@ impl Engine {
             for file in self.disk.history.take_written() {
                 self.take_back_save(file)?;
             }
+            self.follow_saves()?;
         }
         Ok(())
     }
@@ -219,13 +220,43 @@ impl Engine {
         self.version_damaged(content)
     }
 
+    /// Has the conflict copies of earlier saves examined, if a program has saved one of them again.
+    fn follow_saves(&mut self) -> Result<(), Fatal> {
+        if !self.has_scanned() {
+            return Ok(());
+        }
+        let unwatched = self.mounts.saves.take_unwatched();
+        for &save in &unwatched {
+            let Some(id) = self.row_of_save(save)? else { continue };
+            let Some(row) = self.row(id)? else { continue };
+            if let Ok(dir) = self.dir(row.parent)
+                && let Ok(file) = dir.open_read(&row.name)
+            {
+                self.mounts.saves.watch(&file);
+            }
+        }
+        // A save just before the watch began has raised no event.
+        if self.mounts.saves.take_writes() || !unwatched.is_empty() {
+            for save in self.mounts.saves.all().to_vec() {
+                if let Some(id) = self.row_of_save(save)? {
+                    self.look_again(id)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn row_of_save(&self, save: Save) -> Result<Option<LocalId>, Fatal> {
+        let row = self.tables()?.of_inode(save.ino)?;
+        let stat = row.map_or(Ok(None), |id| self.seen_stat(id))?;
+        Ok(row.filter(|_| stat.is_some_and(|stat| save.is(&stat))))
+    }
+
     /// The notices about mounts through which programs have saved old versions.
     pub(super) fn save_notices(&mut self) -> Result<Vec<String>, Fatal> {
         let mut notices = Vec::new();
         for save in self.mounts.saves.all().to_vec() {
-            let row = self.tables()?.of_inode(save.ino)?;
-            let stat = row.map_or(Ok(None), |id| self.seen_stat(id))?;
-            let Some(row) = row.filter(|_| stat.is_some_and(|stat| save.is(&stat))) else {
+            let Some(row) = self.row_of_save(save)? else {
                 if self.has_scanned() {
                     self.mounts.saves.remove(save);
                 }

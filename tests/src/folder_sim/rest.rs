@@ -442,7 +442,7 @@ impl World {
         for host in &self.hosts {
             host.check_patches()?;
             for (path, body) in bodies(&host.fs, "state/history") {
-                // The name of a duplicate has its inode number after the hash.
+                // The name of a file in `former/` has its inode number after the hash.
                 let hash = path.rsplit('/').next().and_then(|name| name.split('.').next());
                 if let Some(content) = content_of(&body)
                     && !path.starts_with("packs/")

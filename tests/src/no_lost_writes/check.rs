@@ -66,7 +66,7 @@ impl Found {
                     return;
                 }
                 let hash = hash(&bytes);
-                // The name of a duplicate has its inode number after the hash.
+                // The name of a file in `former/` has its inode number after the hash.
                 if path.file_stem().is_some_and(|name| name.to_string_lossy() != hex(&hash)) {
                     found.misnamed.push(path.clone());
                 }

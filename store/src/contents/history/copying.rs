@@ -37,7 +37,11 @@ impl HistoryStore {
         if let Some((group, _)) = names(content) {
             self.dir.open_dir(&group)?.sync()?;
         }
-        from.unlink(name)?;
+        self.let_go(from, name, content)?;
+        if self.near.is_some() {
+            // The original is below `/etc`, where old versions must not stay.
+            self.request_trim();
+        }
         Ok(moved)
     }
 }

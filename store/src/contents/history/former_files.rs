@@ -1,80 +1,75 @@
-//! Former files of the folder that are no objects, in the directory `former/`. There are two kinds:
+//! Finds the former files of the folder that a program has [written to](super::origin).
 //!
-//! - A *written* file was an object until a program [wrote to it](super::origin). It waits here until the engine takes it
-//!   back to the folder.
-//! - A *duplicate* had the same bytes as an object. It is kept only because it may be mounted: a write to a deleted
-//!   file could not be noticed. It goes with that object, or when newer duplicates need the room.
+//! Such a file was an object, or was [leaving](super::leaving). It waits in the directory `former/` until the engine takes
+//! it back to the folder.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
+use std::io;
 
 use rustix::io::Errno;
 
+use super::leaving::{LeavingFiles, is_leaving};
 use super::origin::{Origin, Suspicion, is_written};
 use super::{HistoryStore, lock, names, packs, whole_blocks};
 use crate::content_id::ContentId;
-use crate::contents::staging::hash_file_with;
-use crate::folder::{Dir, FolderError, Stat, WriteWatch};
-use crate::hasher::Hasher;
+use crate::folder::{Dir, File, FolderError, Stat, WriteWatch};
 use crate::name::Name;
 use crate::record::FileId;
 
 const DIRECTORY: &str = "former";
-/// The most duplicates, and the most of one file, so that a file that toggles does not push out all others.
-const DUPLICATES_MAX: u64 = 1_024;
-const DUPLICATES_OF_FILE_MAX: usize = 4;
-/// The largest duplicate. The files that programs mount and save one by one are settings.
-const DUPLICATE_BYTES_MAX: u64 = 256 * 1024;
-/// Duplicates take at most the history's share of the disk divided by this.
-const SHARE_DIVISOR: u64 = 16;
 
 /// A file in `former/`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FormerFile {
-    name: Name,
+    pub(super) name: Name,
     /// The content that it had when it left the folder.
     pub content: ContentId,
     /// The file of the log that it was, if that is known.
     pub file: Option<FileId>,
-    bytes: u64,
+    pub(super) bytes: u64,
 }
 
 /// The files in `former/`, and the watch on all directories that can have a former file.
 #[derive(Debug, Default)]
 pub(super) struct FormerFiles {
-    written: Vec<FormerFile>,
-    /// The oldest first.
-    duplicates: VecDeque<FormerFile>,
-    watch: WriteWatch,
+    pub(super) written: Vec<FormerFile>,
+    pub(super) leaving: LeavingFiles,
+    pub(super) watch: WriteWatch,
     watched: BTreeSet<Name>,
     has_warned: bool,
 }
 
 impl FormerFiles {
-    /// The position of the duplicate that has to go next, if there are too many.
-    fn surplus(&self, count_max: u64, bytes_max: u64) -> Option<usize> {
-        let newest = self.duplicates.back()?.file;
-        let of_newest = |it: &FormerFile| it.file == newest;
-        if self.duplicates.iter().filter(|it| of_newest(it)).count() > DUPLICATES_OF_FILE_MAX {
-            return self.duplicates.iter().position(of_newest);
+    fn warn_unwatched(&mut self, error: &io::Error) {
+        if !std::mem::replace(&mut self.has_warned, true) {
+            log::warn!(
+                "event=history_unwatched error=\"{error}\" consequence=\"a save through the mount of a \
+                 replaced file is found only by a scrub or at the next start\""
+            );
         }
-        let count = u64::try_from(self.duplicates.len()).unwrap_or(u64::MAX);
-        let bytes: u64 = self.duplicates.iter().map(|it| it.bytes).sum();
-        (count > count_max || bytes > bytes_max).then_some(0)
     }
 }
 
 /// The metadata of a file in the history, and its mark.
-struct Examined {
+pub(super) struct Examined {
     stat: Stat,
     origin: Option<Origin>,
 }
 
 impl Examined {
-    fn is_written(&self, suspicion: Suspicion) -> bool {
+    pub(super) fn is_written(&self, suspicion: Suspicion) -> bool {
         is_written(&self.stat, self.origin.as_ref(), suspicion)
     }
 
-    fn as_former_file(&self, content: ContentId) -> FormerFile {
+    /// Whether deleting this name could lose a later save through a mount.
+    pub(super) fn may_get_only_save(&self) -> bool {
+        // No mount shows a copy that the daemon made. A file without a mark may be anything.
+        let is_own_copy = self.origin.is_some_and(|origin| origin.file.is_none());
+        // With another hard link, the save stays under that name.
+        !is_own_copy && self.stat.nlink == 1
+    }
+
+    pub(super) fn as_former_file(&self, content: ContentId) -> FormerFile {
         FormerFile {
             name: Name::made(format!("{content}.{}", self.stat.ino)),
             content,
@@ -87,13 +82,6 @@ impl Examined {
 /// The content that the name of an object or of a former file begins with.
 fn content_in(name: &Name) -> Option<ContentId> {
     ContentId::parse_hex(str::from_utf8(name.as_bytes()).ok()?.split('.').next()?)
-}
-
-/// Whether a duplicate has the bytes that its name says. One that cannot be read now counts as intact.
-fn is_intact(dir: &Dir, duplicate: &FormerFile) -> bool {
-    let Ok(file) = dir.open_read(&duplicate.name) else { return true };
-    let hashed = hash_file_with(&file, Hasher::like(duplicate.content));
-    !hashed.is_ok_and(|(found, _)| found != duplicate.content)
 }
 
 /// Finding the files that programs have written to.
@@ -111,6 +99,13 @@ impl HistoryStore {
             let _moves = lock(&self.moves);
             self.review(content, Suspicion::Changed);
         }
+        if writes.has_watched_files {
+            let _moves = lock(&self.moves);
+            self.review_leaving(|_| true);
+        }
+        if writes.has_free_probes && self.former().leaving.has_probes() {
+            self.request_trim();
+        }
         std::mem::take(&mut self.former().written)
     }
 
@@ -122,7 +117,7 @@ impl HistoryStore {
         let moved =
             self.former_directory().and_then(|dir| dir.rename_no_replace(&file.name, to, name));
         if let Err(error) = moved {
-            // A history on another mount has only copies, so this was never a file of the folder. It stays where it is.
+            // Another attempt would fail too: the folder has moved to another mount, or somebody has deleted the file.
             if ![Errno::XDEV, Errno::NOENT].contains(&error.errno()) {
                 self.former().written.push(file);
             }
@@ -150,31 +145,24 @@ impl HistoryStore {
             }
         }
         let name = Name::made(DIRECTORY.to_owned());
-        let dir = match self.dir.open_dir(&name) {
+        let dir = match self.above_former().open_dir(&name) {
             Err(FolderError::Absent(_)) => return Ok(()),
             other => other?,
         };
         self.watch(&name, &dir);
-        let mut found = Vec::new();
+        let mut leaving = Vec::new();
         for entry in dir.list()? {
             let name = entry?.name;
             let Some(content) = content_in(&name) else { continue };
             let Some(examined) = self.examine(&dir, &name) else { continue };
-            // A file without a mark is never kept as a duplicate.
-            let is_written = examined.origin.is_none() || examined.is_written(Suspicion::None);
             let file = FormerFile { name, ..examined.as_former_file(content) };
-            if is_written {
-                self.former().written.push(file);
-            } else if is_intact(&dir, &file) {
-                found.push((examined.stat.ctime, file));
+            if is_leaving(&file.name) {
+                leaving.push(file);
             } else {
-                // A power outage has torn it, and no mount has survived that.
-                dir.unlink(&file.name)?;
+                self.former().written.push(file);
             }
         }
-        found.sort_by_key(|(since, _)| *since);
-        self.former().duplicates = found.into_iter().map(|(_, file)| file).collect();
-        Ok(())
+        self.inherit_leaving(&dir, leaving)
     }
 
     /// Finds written files by their times, after events were lost.
@@ -188,22 +176,22 @@ impl HistoryStore {
         Ok(())
     }
 
-    /// Examines all duplicates, and these objects, whose last change [was a write](super::origin::ends_with_write).
+    /// Examines all leaving files, and these objects, whose last change [was a write](super::origin::ends_with_write).
     pub(super) fn check_suspects(&self, suspects: Vec<ContentId>) {
         let _moves = lock(&self.moves);
         for content in suspects {
             self.review(content, Suspicion::None);
         }
-        self.review_duplicates(|_| true);
+        self.review_leaving(|_| true);
     }
 
-    /// Sets aside the object and the duplicates of a content, as far as they are written. The caller holds `moves`.
+    /// Sets aside the object and the leaving files of a content, as far as they are written. The caller holds `moves`.
     pub(super) fn review(&self, content: ContentId, suspicion: Suspicion) {
         // After an error, the next scrub or removal of the object tries again.
         if let Err(error) = self.set_aside_if_written(content, suspicion) {
             log::warn!("event=history_failed error=\"{error}\"");
         }
-        self.review_duplicates(|it| it.content == content);
+        self.review_leaving(|it| it == content);
     }
 
     /// Watches a directory of the history, unless that was done before.
@@ -214,14 +202,16 @@ impl HistoryStore {
         }
         match former.watch.add(dir) {
             Ok(()) => drop(former.watched.insert(name.clone())),
-            Err(error) if !former.has_warned => {
-                former.has_warned = true;
-                log::warn!(
-                    "event=history_unwatched error=\"{error}\" consequence=\"a save through the mount of a \
-                     replaced file is found only by a scrub or at the next start\""
-                );
-            }
-            Err(_) => {}
+            Err(error) => former.warn_unwatched(&error),
+        }
+    }
+
+    /// Watches a file in `former/` by its inode.
+    pub(super) fn watch_file(&self, file: &FormerFile) {
+        let Some(open) = self.open_former(file) else { return };
+        let mut former = self.former();
+        if let Err(error) = former.watch.add_file(&open) {
+            former.warn_unwatched(&error);
         }
     }
 
@@ -231,6 +221,10 @@ impl HistoryStore {
         content: ContentId,
         suspicion: Suspicion,
     ) -> Result<bool, FolderError> {
+        if self.near.is_some() {
+            // All objects are copies, which no mount shows.
+            return Ok(false);
+        }
         let Some((group, object)) = names(content) else { return Ok(false) };
         let examined = self.dir.open_dir(&group).ok().and_then(|dir| self.examine(&dir, &object));
         let Some(examined) = examined.filter(|it| it.is_written(suspicion)) else {
@@ -246,104 +240,26 @@ impl HistoryStore {
         Ok(true)
     }
 
-    fn examine(&self, dir: &Dir, name: &Name) -> Option<Examined> {
+    pub(super) fn examine(&self, dir: &Dir, name: &Name) -> Option<Examined> {
         let file = dir.open_read(name).ok()?;
         let stat = file.stat().ok()?;
         Some(Examined { stat, origin: Origin::read(&file, &stat, self.owner) })
     }
 
-    fn former_directory(&self) -> Result<Dir, FolderError> {
+    pub(super) fn open_former(&self, file: &FormerFile) -> Option<File> {
+        self.former_directory().ok()?.open_read(&file.name).ok()
+    }
+
+    /// The directory that has `former/`. Files are renamed between that and the folder.
+    fn above_former(&self) -> &Dir {
+        self.near.as_ref().unwrap_or(&self.dir)
+    }
+
+    pub(super) fn former_directory(&self) -> Result<Dir, FolderError> {
         let name = Name::made(DIRECTORY.to_owned());
-        let dir = packs::subdirectory(&self.dir, &name)?;
+        let dir = packs::subdirectory(self.above_former(), &name)?;
         self.watch(&name, &dir);
         Ok(dir)
-    }
-}
-
-/// Duplicates.
-impl HistoryStore {
-    /// Disposes of the entry `name` of `from`, whose content an object has too. The caller holds `moves`.
-    pub(super) fn retire_duplicate(
-        &self,
-        from: &Dir,
-        name: &Name,
-        content: ContentId,
-    ) -> Result<(), FolderError> {
-        let Some(examined) = self.examine(from, name) else { return from.unlink(name) };
-        let file = examined.as_former_file(content);
-        let move_in = || from.rename_no_replace(name, &self.former_directory()?, &file.name);
-        if examined.is_written(Suspicion::None) {
-            move_in()?;
-            self.former().written.push(file);
-            return Ok(());
-        }
-        let may_be_mounted = file.file.is_some() && file.bytes <= DUPLICATE_BYTES_MAX;
-        if !may_be_mounted || move_in().is_err() {
-            return from.unlink(name);
-        }
-        self.former().duplicates.push_back(file);
-        self.limit_duplicates();
-        Ok(())
-    }
-
-    /// Removes duplicates until they are within their limits. The caller holds `moves`.
-    pub(super) fn limit_duplicates(&self) {
-        let share = self.usage().limit.versions;
-        let count_max = DUPLICATES_MAX.min(share.objects / SHARE_DIVISOR);
-        loop {
-            let mut former = self.former();
-            let surplus = former.surplus(count_max, share.bytes / SHARE_DIVISOR);
-            let Some(file) = surplus.and_then(|at| former.duplicates.remove(at)) else { return };
-            drop(former);
-            if let Err(error) = self.remove_duplicate(&file) {
-                log::warn!("event=history_failed error=\"{error}\"");
-            }
-        }
-    }
-
-    /// Removes the duplicates of the contents for which `is_meant` holds. The caller holds `moves`.
-    pub(super) fn drop_duplicates(
-        &self,
-        is_meant: impl Fn(ContentId) -> bool,
-    ) -> Result<(), FolderError> {
-        for file in self.duplicates_with(|it| is_meant(it.content)) {
-            self.remove_duplicate(&file)?;
-            self.former().duplicates.retain(|it| it.name != file.name);
-        }
-        Ok(())
-    }
-
-    /// Deletes a duplicate, unless a program has written to it.
-    fn remove_duplicate(&self, file: &FormerFile) -> Result<(), FolderError> {
-        if self.is_duplicate_written(file) {
-            self.former().written.push(file.clone());
-            return Ok(());
-        }
-        // RACE: a write between the look and the deletion is lost, as any later one is.
-        match self.former_directory()?.unlink(&file.name) {
-            Err(FolderError::Absent(_)) => Ok(()),
-            other => other,
-        }
-    }
-
-    /// Counts those of some duplicates as written that a program has written to. The caller holds `moves`.
-    fn review_duplicates(&self, is_meant: impl Fn(&FormerFile) -> bool) {
-        for file in self.duplicates_with(is_meant) {
-            if self.is_duplicate_written(&file) {
-                let mut former = self.former();
-                former.duplicates.retain(|it| it.name != file.name);
-                former.written.push(file);
-            }
-        }
-    }
-
-    fn duplicates_with(&self, is_meant: impl Fn(&FormerFile) -> bool) -> Vec<FormerFile> {
-        self.former().duplicates.iter().filter(|it| is_meant(it)).cloned().collect()
-    }
-
-    fn is_duplicate_written(&self, file: &FormerFile) -> bool {
-        let examined = self.former_directory().ok().and_then(|dir| self.examine(&dir, &file.name));
-        examined.is_some_and(|it| it.is_written(Suspicion::Changed))
     }
 }
 
@@ -395,6 +311,27 @@ mod tests {
                 .keep_open(self.folder.root(), &name, Some(&open), content, Some(displaced))
                 .unwrap();
             mount
+        }
+
+        fn trim_all(&self) {
+            let mut index = Index::in_memory().unwrap();
+            index.commit().unwrap();
+            self.history.settle(|_| Ok::<_, ()>(false)).unwrap();
+            self.history.evict(&index.reader(), HistorySize::default()).unwrap();
+        }
+
+        /// A program that another test is starting has all open files of this process for a moment.
+        #[track_caller]
+        fn await_leaving(&self, count: usize) {
+            let leaving = || fs::read_dir(self.top.path().join("history/former")).unwrap().count();
+            for _ in 0..3_000 {
+                if leaving() <= count {
+                    break;
+                }
+                std::thread::sleep(std::time::Duration::from_millis(10));
+                self.history.delete_unused();
+            }
+            assert_eq!(leaving(), count);
         }
 
         /// The files that the written ones were. Each must come back with its bytes and its permissions.
@@ -482,26 +419,62 @@ mod tests {
     }
 
     #[test]
-    fn a_start_deletes_a_duplicate_that_a_power_outage_has_torn() {
-        let mut rig = Rig::new();
-        let [_object, torn, intact] = [1, 2, 3].map(|ordinal| rig.displace(ordinal));
-        save(&torn);
-        torn.set_modified(std::time::UNIX_EPOCH).unwrap();
-        rig.restart();
-        assert!(!is_kept(&torn) && is_kept(&intact));
-        assert_eq!(rig.written(), []);
+    fn a_trimmed_file_stays_for_as_long_as_it_is_mounted() {
+        for restarts in [false, true] {
+            let mut rig = Rig::new();
+            let mounts = [1, 2].map(|ordinal| rig.displace(ordinal));
+            rig.trim_all();
+            assert!(!rig.history.has(ContentId::of(OLD)));
+            if restarts {
+                rig.restart();
+                rig.trim_all();
+            }
+            for (mount, ordinal) in mounts.iter().zip(1..) {
+                save(mount);
+                assert_eq!(rig.written(), [Some(file(ordinal))]);
+            }
+            rig.await_leaving(0);
+        }
     }
 
     #[test]
-    fn a_file_that_toggles_pushes_out_only_its_own_duplicates_and_forgetting_takes_all() {
+    fn a_mount_keeps_only_its_own_batch_and_that_goes_with_it() {
         let rig = Rig::new();
-        let others = [1, 2].map(|ordinal| rig.displace(ordinal));
-        let toggled: Vec<_> = (0..20).map(|_| rig.displace(3)).collect();
-        assert!(others.iter().all(is_kept));
-        assert_eq!(toggled.iter().filter(|it| is_kept(it)).count(), DUPLICATES_OF_FILE_MAX);
+        drop(rig.displace(1));
+        let mount = rig.displace(2);
+        for _ in 0..100 {
+            drop(rig.displace(3));
+        }
+        rig.trim_all();
+        rig.await_leaving(32);
+        assert!(is_kept(&mount));
+        drop(mount);
+        rig.await_leaving(0);
+    }
 
+    #[test]
+    fn a_start_after_a_reboot_deletes_the_leaving_files_that_were_not_written() {
+        let mut rig = Rig::new();
+        let [written, _unwritten] = [1, 2].map(|ordinal| rig.displace(ordinal));
+        rig.trim_all();
+        save(&written);
+        for entry in fs::read_dir(rig.top.path().join("history/former")).unwrap() {
+            let path = entry.unwrap().path();
+            fs::rename(&path, format!("{}0", path.display())).unwrap();
+        }
+        rig.restart();
+        assert_eq!(rig.written(), [Some(file(1))]);
+        rig.await_leaving(0);
+    }
+
+    #[test]
+    fn forgetting_takes_the_mounted_files_too() {
+        let rig = Rig::new();
+        let mounts = [1, 2, 3].map(|ordinal| rig.displace(ordinal));
+        rig.history.delete_unused();
+        assert!(mounts.iter().all(is_kept));
         rig.history.drop_object(ContentId::of(OLD)).unwrap();
-        assert!(!others.iter().chain(&toggled).any(is_kept));
+        assert!(!mounts.iter().any(is_kept));
     }
 
     #[test]

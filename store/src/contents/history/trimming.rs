@@ -66,6 +66,7 @@ impl HistoryStore {
     /// # Errors
     /// When the disk or the index fails.
     pub fn trim(&self, index: &Reader, young: Time) -> Result<Evicted, TrimError> {
+        self.delete_unused();
         let wanted = std::mem::take(&mut self.usage().wanted);
         let needs_recount = std::mem::take(&mut self.usage().needs_recount);
         if needs_recount {
@@ -76,9 +77,6 @@ impl HistoryStore {
         let reviewed = self.review_quota();
         let limit = self.allowance_for(wanted)?;
         self.usage().limit = limit;
-        let moves = lock(&self.moves);
-        self.limit_duplicates();
-        drop(moves);
         // The objects are trimmed even if the packs cannot be, as on a full disk.
         let recycled = self.shrink_packs(index, limit.packed_bytes);
         let patched = self.thin_patches(index, limit.versions)?;
@@ -234,11 +232,7 @@ impl HistoryStore {
             old.extend((object.since < before).then_some(object.content));
             Ok(())
         })?;
-        let evicted = self.remove_all(index, old.into_iter())?;
-        // A duplicate outlasts an object that was damaged or became a spare.
-        let _moves = lock(&self.moves);
-        self.drop_duplicates(|content| !self.has(content))?;
-        Ok(Some(evicted))
+        self.remove_all(index, old.into_iter()).map(Some)
     }
 
     /// Visits the objects that are neither pinned nor recent, and corrects the figures.
@@ -285,13 +279,19 @@ impl HistoryStore {
         let mut evicted = Evicted::default();
         for content in contents {
             // Freeing the blocks of a large file takes long. This way it happens after the lock is released.
-            let _open = self.open_object(content);
-            let _moves = lock(&self.moves);
+            let open = self.open_object(content);
+            let moves = lock(&self.moves);
             let is_spared = self.usage().spares(content);
             if !is_spared && !self.claims(index)?.is_pinned(content)? {
-                evicted += self.unlink_object(content)?;
+                evicted += self.evict_object(content)?;
+            }
+            drop(moves);
+            drop(open);
+            if self.former().leaving.has_whole_batch() {
+                self.delete_unused();
             }
         }
+        self.delete_unused();
         self.usage().spared = None;
         Ok(evicted)
     }

@@ -3,6 +3,7 @@
 //! Several passes can be under way. What a peer, a client or the engine doubts comes first, then the scrub that an admin
 //! ordered, then the slow one in the background.
 
+use rustix::io::Errno;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
@@ -228,7 +229,12 @@ impl ContentWorker {
                 Err(ReadError::Changed)
             }
             Subject::File(file) => {
-                LiveFile::open(&self.parts.folder, &file.path, file.stat).map(ContentFile::Live)
+                let folder = &self.parts.folder;
+                // A mount is reported once, by the check of the folder, and not for each file that it hides.
+                let is_hidden =
+                    || folder.look(&file.path).known().is_err_and(|it| it.errno() == Errno::XDEV);
+                let opened = LiveFile::open(folder, &file.path, file.stat).map(ContentFile::Live);
+                opened.map_err(|error| if is_hidden() { ReadError::Changed } else { error })
             }
             Subject::Version(content) => self
                 .parts

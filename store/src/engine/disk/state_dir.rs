@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use rustix::io::Errno;
 
 use crate::contents::PIECE_BYTES;
+use crate::contents::history::HistoryStore;
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::lost::INDEX;
 use crate::folder::{Dir, Folder, FolderError, Kind, Properties};
@@ -152,6 +153,16 @@ impl StateDir {
     #[must_use]
     pub fn near(&self) -> Option<(&Dir, &Path)> {
         self.near.as_ref().map(|(near, path)| (near, path.as_path()))
+    }
+
+    /// Opens the history.
+    ///
+    /// # Errors
+    /// When it cannot be read.
+    pub fn history(&self) -> Result<HistoryStore, FolderError> {
+        let apart = self.near.as_ref().filter(|(_, path)| !is_near(HISTORY, path));
+        let near = apart.map(|(near, _)| near.reopen()).transpose()?;
+        HistoryStore::open_with(self.child(HISTORY)?, near)
     }
 
     /// The directory that has its part on the folder's file system.
@@ -353,7 +364,7 @@ mod tests {
         let open = |path: &str| {
             let state = StateDir::open(home.path().to_owned()).unwrap();
             let state = state.beside((&folder, Path::new(path)), None).unwrap();
-            (HistoryStore::open(state.child(HISTORY).unwrap()).unwrap(), state)
+            (state.history().unwrap(), state)
         };
         let own = place.path().join(OWN);
         let keep = |(history, state): &(HistoryStore, StateDir), data: &[u8]| {

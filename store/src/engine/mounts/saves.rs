@@ -1,12 +1,15 @@
 //! Old versions that a program has saved through a mount.
 //!
 //! Such a file goes back into the folder as a conflict copy. The mount follows it, so later saves are ordinary edits of
-//! that copy. The status names it for as long as it exists, because the program still does not see the file itself.
+//! that copy. If the file was [leaving](crate::contents::history) the history, the mount holds a deleted name of it,
+//! and the folder's watcher does not see those saves. So each copy is watched by its inode too.
+//!
+//! The status names the copy for as long as it exists, because the program still does not see the file itself.
 
 use serde::{Deserialize, Serialize};
 
 use crate::content_id::ContentId;
-use crate::folder::{Dir, FolderError, Stat};
+use crate::folder::{Dir, File, FolderError, Stat, WriteWatch};
 use crate::name::{Name, RelPath};
 use crate::record::FileId;
 use crate::state_file::{self, Survives};
@@ -39,13 +42,17 @@ impl Save {
 #[derive(Debug)]
 pub(in crate::engine) struct Saves {
     all: Vec<Save>,
+    /// Those that are still to be watched.
+    unwatched: Vec<Save>,
+    watch: WriteWatch,
     state: Dir,
 }
 
 impl Saves {
     /// Reads the list from the state directory. A damaged one counts as empty.
     pub(in crate::engine) fn load(state: Dir) -> Result<Self, FolderError> {
-        Ok(Self { all: state_file::load(&state, STATE_FILE)?.unwrap_or_default(), state })
+        let all: Vec<_> = state_file::load(&state, STATE_FILE)?.unwrap_or_default();
+        Ok(Self { unwatched: all.clone(), all, watch: WriteWatch::default(), state })
     }
 
     pub(in crate::engine) fn all(&self) -> &[Save] {
@@ -58,8 +65,28 @@ impl Saves {
         if self.all.len() >= SAVES_MAX {
             self.all.remove(0);
         }
-        self.all.push(Save { ino: stat.ino, btime: stat.btime, of });
+        let save = Save { ino: stat.ino, btime: stat.btime, of };
+        self.all.push(save);
+        self.unwatched.push(save);
         self.store();
+    }
+
+    /// Takes the saves that have to be passed to [`Self::watch`].
+    pub(in crate::engine) fn take_unwatched(&mut self) -> Vec<Save> {
+        std::mem::take(&mut self.unwatched)
+    }
+
+    /// Watches the file of a save. After a failure, only a scan finds further saves.
+    pub(in crate::engine) fn watch(&mut self, file: &File) {
+        if let Err(error) = self.watch.add_file(file) {
+            log::warn!("event=save_unwatched error=\"{error}\"");
+        }
+    }
+
+    /// Whether one of the files may have been written since the last call.
+    pub(in crate::engine) fn take_writes(&mut self) -> bool {
+        let writes = self.watch.take();
+        writes.has_watched_files || writes.are_incomplete
     }
 
     /// Forgets a file that was deleted or replaced.

@@ -50,7 +50,7 @@ struct Run {
 
 impl Run {
     fn start(seed: u64) -> Self {
-        let cluster = Cluster::start(NODES);
+        let cluster = Cluster::start_with(NODES, &["--history-size=1M"]);
         for directory in DIRECTORIES.iter().chain(&["settings"]) {
             fs::create_dir_all(cluster.path(0, directory)).unwrap();
             cluster.write(0, &format!("{directory}/stays"), "stays");
@@ -180,6 +180,11 @@ impl Run {
     /// Starts a container, and has another host replace its file.
     fn start_container(&mut self, node: usize) -> &'static str {
         let path = SETTINGS[self.draw(SETTINGS.len())];
+        if self.draw(2) == 0 {
+            // The history has no room for this version, so it is kept only for the mount.
+            self.cluster.write(node, path, format!("large {}\n", self.step).repeat(150_000));
+            self.cluster.assert_prints(node, &["sync", "settings"], 0, &[]);
+        }
         let container = Container::with_file(&self.cluster, node, path);
         self.savers.push(Saver { container, node, last: None });
         let bytes = self.new_bytes();

@@ -44,6 +44,7 @@ fn no_command_vouches_for_what_a_mount_hides() {
         cluster.assert_prints(0, &["sync", "uploads"], 1, &[HIDES, ".pickboxignore"]);
         cluster.assert_prints(1, &["status"], 1, &["uploads: a mount hides"]);
         cluster.assert_prints(1, &["fsck"], 1, &["uploads on node2: a mount hides"]);
+        assert!(!cluster.pickbox(1, &["fsck"]).0.contains("check its permissions"));
         await_report_elsewhere(&cluster);
 
         drop(mount);

@@ -33,6 +33,16 @@ fn assert_copy_has(cluster: &Cluster, bytes: &[u8]) {
     assert!(cluster.read(0, &only_copy(cluster)).unwrap() == bytes);
 }
 
+/// Makes the daemon of the second node see its folder as `/etc/opt`, from its next start on.
+fn show_folder_below_etc(cluster: &mut Cluster) {
+    let script = r#"mount --bind "$0" /etc/opt || exit
+        for word; do shift; [ "$word" = "$0" ] && word=/etc/opt; set -- "$@" "$word"; done
+        exec "$@""#;
+    let folder = cluster.folder(1).to_str().unwrap().to_owned();
+    let words = ["unshare", "--mount", "--propagation=slave", "sh", "-c", script, &folder];
+    cluster.daemon_mut(1).launcher = words.map(str::to_owned).to_vec();
+}
+
 fn await_old_version(cluster: &Cluster, bytes: &[u8]) {
     let hash = ContentId::of(bytes).to_string();
     let object = cluster.daemon(1).state.join("history").join(&hash[..2]).join(&hash);
@@ -77,6 +87,45 @@ fn the_saves_of_a_container_become_one_conflict_copy() {
         fs::remove_file(cluster.path(0, &copy)).unwrap();
         cluster.await_gone(&copy);
         assert!(!cluster.pickbox(1, &["status"]).0.contains(notice));
+    }
+}
+
+/// With a history that has no room, and with one that is on another mount and gets only copies.
+#[test]
+#[ignore = "needs built daemons and root: make test-cluster"]
+fn a_save_is_kept_although_the_history_lacks_the_old_version() {
+    if lacks(&[ROOT, "unshare"]) {
+        return;
+    }
+    for (is_below_etc, restarts) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut cluster = site(2);
+        cluster.terminate(1);
+        let former = if is_below_etc {
+            show_folder_below_etc(&mut cluster);
+            cluster.path(1, ".pickbox-state/former")
+        } else {
+            cluster.daemon_mut(1).entry.push("--history-size=1M".to_owned());
+            cluster.daemon(1).state.join("history/former")
+        };
+        cluster.restart(1);
+        cluster.await_members();
+        replace_page(&cluster, noise(1, 1_500_000));
+        let container = Container::with_file(&cluster, 1, "site/page");
+        replace_page(&cluster, "second");
+        cluster.await_that("the old version is kept for its mount", |_| {
+            let mut entries = fs::read_dir(&former).into_iter().flatten().flatten();
+            entries.any(|it| it.file_name().to_string_lossy().contains("-used-"))
+        });
+        for save in ["saved", "again", "a third time"] {
+            if restarts {
+                cluster.kill(1);
+                cluster.restart(1);
+                cluster.await_members();
+            }
+            container.save(save);
+            assert_copy_has(&cluster, save.as_bytes());
+        }
+        cluster.assert_prints(1, &["status"], 0, &["a mount of site/page shows an old version"]);
     }
 }
 
