@@ -38,7 +38,10 @@ pub use node_client::{NodeClient, failed};
 pub use path_trace::PathTrace;
 pub use path_word::physical;
 pub use reading::Access;
-pub use service_lookup::{LocatedService, find_service, mounted_file, service_or_path};
+pub use service_lookup::{
+    LocatedService, find_service, mention_service, mounted_file, mounted_lock, mounted_path,
+    open_service_or_path, service_or_path,
+};
 pub use session::Session;
 pub use shared_flags::SharedFlags;
 pub use status_poll::StatusPoll;

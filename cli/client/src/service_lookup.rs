@@ -1,7 +1,8 @@
 //! Finds the service that a word of the command line means, in whichever folder of this host it is.
 //!
 //! [`FolderServices::meant`] decides for each folder. [`find_service`] asks it for the commands that need a service, and
-//! [`service_or_path`] for those that take any path.
+//! [`service_or_path`] for those that take any path. Where a word may name something that does not exist, scripts rely on that
+//! reading. So [`mounted_file`], [`mounted_path`] and [`mounted_lock`] take only mount points, and [`mention_service`] points out the rest.
 
 use std::path::{Path, PathBuf};
 
@@ -10,6 +11,7 @@ use pickbox_admin::node::Freshness;
 use pickbox_host::Host;
 use pickbox_host::exit::CliError;
 use pickbox_host::installed::service_layout::LocalService;
+use pickbox_host::text::output::say;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::name::RelPath;
 use pickbox_store::services::{ServiceRecord, is_service_name};
@@ -126,6 +128,30 @@ pub fn service_or_path(
     text: &str,
     access: Access,
 ) -> Result<String, CliError> {
+    service_unless_known(flags, text, access, None)
+}
+
+/// The same for a command whose path is optional. It also opens the session.
+///
+/// # Errors
+/// As [`service_or_path`] and [`Session::open`].
+pub fn open_service_or_path(
+    flags: &SharedFlags,
+    text: Option<&str>,
+    access: Access,
+) -> Result<(Session, Option<String>), CliError> {
+    let word = text.map(|it| service_or_path(flags, it, access)).transpose()?;
+    let session = Session::open(flags, word.as_deref().as_slice())?;
+    Ok((session, word))
+}
+
+/// [`service_or_path`], but the word also stays as it is if the folder has or has had the path `rival`.
+fn service_unless_known(
+    flags: &SharedFlags,
+    text: &str,
+    access: Access,
+    rival: Option<RelPath>,
+) -> Result<String, CliError> {
     let unchanged = || Ok(text.to_owned());
     // The command itself reports an invalid word, or a folder that cannot be chosen.
     let Ok(mut search) = Search::new(text) else { return unchanged() };
@@ -133,7 +159,8 @@ pub fn service_or_path(
         return unchanged();
     }
     let Ok(chosen) = Session::find(flags, &[text]) else { return unchanged() };
-    let Some(readings) = search.absent_readings(&chosen) else { return unchanged() };
+    let Some(mut readings) = search.absent_readings(&chosen) else { return unchanged() };
+    readings.extend(rival);
     let mut failure = None;
     for session in folders(flags, Some(&chosen)) {
         // A folder that does not answer matters only if this host has the service in it.
@@ -172,7 +199,7 @@ pub fn service_or_path(
     search.only()?.map_or_else(unchanged, |it| Ok(it.session.argument(&it.path)))
 }
 
-/// The same for a command that reads or tests one file. A bare word is the name of a file there, even of a missing one.
+/// [`service_or_path`] for a command that reads or tests one file. A bare word is the name of a file there, even of a missing one.
 ///
 /// # Errors
 /// As [`service_or_path`].
@@ -185,6 +212,54 @@ pub fn mounted_file(
         return Ok(text.to_owned());
     }
     service_or_path(flags, text, Access::Read(freshness))
+}
+
+/// [`mounted_file`] for a command that creates, deletes or follows a path. That path need not exist, so its absence
+/// proves nothing: `/data/new` still starts at the top of a folder that has a `data`, and `/data` is a bare word.
+///
+/// # Errors
+/// As [`service_or_path`].
+pub fn mounted_path(flags: &SharedFlags, text: &str, access: Access) -> Result<String, CliError> {
+    let is_deep = text.strip_prefix('/').is_some_and(|rest| rest.contains('/'));
+    if !is_deep {
+        return Ok(text.to_owned());
+    }
+    let from_top = PathWord::parse(text)?.counted_from_top();
+    let first = from_top.and_then(|path| Some(RelPath::root().join(&path.names().next()?)));
+    let mut word = service_unless_known(flags, text, access, first)?;
+    // The slash says that a directory is meant.
+    if word != text && (text.ends_with('/') || text.ends_with("/.")) {
+        word.push('/');
+    }
+    Ok(word)
+}
+
+/// [`mounted_path`] for a lock. It changes only words that 0.6.0 refuses, so that both versions take the same lock.
+///
+/// # Errors
+/// As [`service_or_path`].
+pub fn mounted_lock(flags: &SharedFlags, text: &str) -> Result<String, CliError> {
+    if !PathWord::parse(text)?.is_on_this_host() {
+        return Ok(text.to_owned());
+    }
+    mounted_path(flags, text, Access::Name)
+}
+
+/// Prints the path of the service that a word means to other commands, if this one has read it as `path` instead.
+pub fn mention_service(flags: &SharedFlags, session: &Session, text: &str, path: &RelPath) {
+    let other = service_or_path(flags, text, Access::Read(Freshness::Local));
+    // A lookup that fails may have made another folder the subject of later advice.
+    session.make_subject(flags);
+    if let Ok(other) = other
+        && other != text
+        && other != session.argument(path)
+    {
+        say(format_args!(
+            "pickbox: '{text}' is read as the path {}, not as a service. For the service, pass {}.",
+            session.name(path),
+            shell_word(other)
+        ));
+    }
 }
 
 /// The search for one word.

@@ -10,10 +10,10 @@ use std::time::Duration;
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
 use pickbox_client::barrier::Barrier;
-use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_client::{Access, Session, SharedFlags, mention_service, mounted_lock};
 use pickbox_host::exit::CliError;
 use pickbox_host::text::duration::seconds;
-use pickbox_host::text::output::say;
+use pickbox_host::text::output::{is_watched, say};
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::name::RelPath;
@@ -61,8 +61,14 @@ pub(crate) fn run_locked(
     command: &[OsString],
 ) -> Result<ExitCode, CliError> {
     let (program, words) = command.split_first().ok_or_else(|| without_command(arguments))?;
-    let session = Session::open(shared, &[&arguments.path])?;
-    let path = session.path(&arguments.path, Access::Name)?;
+    // A bare word never means a service: hosts of all versions must take the same lock for it.
+    let word = &mounted_lock(shared, &arguments.path)?;
+    let session = Session::open(shared, &[word])?;
+    let path = session.path(word, Access::Name)?;
+    // A cron job may well name its lock after a service. But a host with the mount locks another path for a mount point.
+    if is_watched() || word.starts_with('/') {
+        mention_service(shared, &session, word, &path);
+    }
     let ttl = checked_ttl(arguments.ttl)?;
     let until = arguments.wait.and_then(|wait| clock::now().checked_add(Duration::from_secs(wait)));
     let Some(lock) = take_in_turn(&mut session.client()?, &path, ttl, until)? else {

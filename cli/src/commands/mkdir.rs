@@ -1,7 +1,7 @@
 //! `pickbox mkdir`: creates a directory in the cluster.
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_client::{Access, Session, SharedFlags, mounted_path};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_store::files::Step;
 
@@ -20,8 +20,10 @@ pub(crate) fn make_directory(
     arguments: &MakeDirectoryArguments,
     shared: &SharedFlags,
 ) -> Result<Exit, CliError> {
-    let session = Session::open(shared, &[&arguments.path])?;
-    let path = session.path(&arguments.path, Access::Change)?;
+    // A bare word names the new directory, even if a service has that name.
+    let word = &mounted_path(shared, &arguments.path, Access::Change)?;
+    let session = Session::open(shared, &[word])?;
+    let path = session.path(word, Access::Change)?;
     let terms = terms(None)?;
     let index = session.client()?.ask(|client| client.make_directory(&path, terms))?;
     changed(&session, shared, index, &[in_words(&session, &Step::MakeDirectory(path))])

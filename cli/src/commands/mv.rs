@@ -1,7 +1,8 @@
 //! `pickbox mv`: renames a path in the cluster.
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_client::{Session, SharedFlags};
+use pickbox_admin::Code;
+use pickbox_client::{Access, Session, SharedFlags, mention_service, mounted_path};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_store::files::Step;
 
@@ -25,9 +26,17 @@ pub(crate) struct MoveArguments {
 }
 
 pub(crate) fn move_to(arguments: &MoveArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
-    let session = Session::open(shared, &[&arguments.from, &arguments.to])?;
-    let [from, to] = session.move_paths(&arguments.from, &arguments.to)?;
+    // A bare word never means a service: the source may be a file that is gone, and the target is a new name.
+    let from_word = &mounted_path(shared, &arguments.from, Access::Change)?;
+    let to_word = &mounted_path(shared, &arguments.to, Access::Change)?;
+    let session = Session::open(shared, &[from_word, to_word])?;
+    let [from, to] = session.move_paths(from_word, to_word)?;
     let terms = terms(arguments.if_version.as_deref())?;
-    let index = session.client()?.ask(|client| client.rename(&from, &to, terms))?;
+    let index =
+        session.client()?.ask(|client| client.rename(&from, &to, terms)).inspect_err(|error| {
+            if error.code() == Some(Code::NotFound) {
+                mention_service(shared, &session, from_word, &from);
+            }
+        })?;
     changed(&session, shared, index, &[in_words(&session, &Step::Rename(from, to))])
 }

@@ -91,6 +91,7 @@ pub(crate) fn run_once(
     if !KEY_TTL_MS.contains(&ttl.saturating_mul(1_000)) {
         return Err(CliError::Usage("--for must be between 1s and 366d.".to_owned()));
     }
+    // The key is any text, and never means a path or a service.
     let session = Session::open(shared, &[])?;
     let (mut node, ttl) = (session.client()?, Duration::from_secs(*ttl));
     // After a longer wait, the key of a host that ran the job meanwhile might be free again.

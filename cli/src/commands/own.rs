@@ -6,10 +6,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::node::Freshness;
 use pickbox_admin::{Code, rules};
 use pickbox_client::ask::ask_ok;
 use pickbox_client::services::fetch_rules;
-use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_client::{Access, Session, SharedFlags, mention_service, mounted_file};
 use pickbox_host::exit::CliError;
 use pickbox_host::text::duration::seconds;
 use pickbox_host::text::output::say;
@@ -142,9 +143,11 @@ impl OwnArguments {
 
     /// Finds the node and the directory.
     fn locate(&self, shared: &SharedFlags) -> Result<(Session, RelPath), CliError> {
-        let session = Session::open(shared, &[&self.path])?;
-        let path = session.path(&self.path, Access::Name)?;
-        session.refuse_unknown(&self.path, &path)?;
+        // A bare word may name a new directory. As a name, it would run this command on the data of another service.
+        let word = &mounted_file(shared, &self.path, Freshness::Fresh)?;
+        let session = Session::open(shared, &[word])?;
+        let path = session.path(word, Access::Name)?;
+        session.refuse_unknown(word, &path)?;
         session.status()?;
         Ok((session, path))
     }
@@ -213,6 +216,9 @@ pub(crate) fn run_owned(
     })?;
     let status = session.status()?;
     let exists = status.writers.iter().any(|it| it.is_service && it.directory == path.to_string());
+    if !exists {
+        mention_service(shared, &session, &arguments.path, &path);
+    }
     if status.two_voters_words().is_some() && !exists {
         return Err(CliError::Cluster(
             "The command was not run, because the cluster has two voting hosts. Both are needed for a majority, so the \

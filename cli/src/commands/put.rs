@@ -6,7 +6,7 @@ use std::path::Path;
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::files::client::Client;
 use pickbox_admin::node::Freshness;
-use pickbox_client::{Access, NodeClient, Session, SharedFlags, is_older};
+use pickbox_client::{Access, NodeClient, Session, SharedFlags, is_older, mounted_path};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::Progress;
 use pickbox_store::agreed::level::Version;
@@ -49,6 +49,8 @@ pub(crate) fn put(arguments: &PutArguments, shared: &SharedFlags) -> Result<Exit
             ));
         }
     };
+    // A bare word names the new file, even if a service has that name.
+    let word = &mounted_path(shared, word, Access::Change)?;
     let session = Session::open(shared, &[word])?;
     let mut written = session.written(word, Access::Change)?;
     if word.ends_with('/') || written.path.is_root() {

@@ -10,7 +10,7 @@ use pickbox_admin::conflicts::{ConflictReport, CopyPath};
 use pickbox_admin::node::{Freshness, Take};
 use pickbox_admin::path_text::{self, last_argument};
 use pickbox_client::ask::{Output, ask_ok, path_argument};
-use pickbox_client::{Access, HostFolders, Session, SharedFlags};
+use pickbox_client::{Access, HostFolders, Session, SharedFlags, mention_service, mounted_path};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{say, show, show_json, show_text};
 use pickbox_store::name::RelPath;
@@ -50,10 +50,8 @@ pub(crate) struct ResolveArguments {
     seen: Option<String>,
 }
 
-impl ResolveArguments {
-    fn path_in(&self, session: &Session) -> Result<RelPath, CliError> {
-        self.path.as_ref().map_or_else(|| Ok(session.here()), |it| session.path(it, Access::Change))
-    }
+fn path_in(session: &Session, word: Option<&str>) -> Result<RelPath, CliError> {
+    word.map_or_else(|| Ok(session.here()), |it| session.path(it, Access::Change))
 }
 
 pub(crate) fn run(arguments: &ResolveArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
@@ -70,8 +68,11 @@ pub(crate) fn run(arguments: &ResolveArguments, shared: &SharedFlags) -> Result<
             "--seen works only for one file with --take ours, theirs or both, and without --dry-run.".to_owned(),
         ));
     }
-    let session = folder_of_conflict(arguments, shared)?;
-    let path = arguments.path_in(&session)?;
+    // With --all, a missing directory is no error. So a bare word must not discard versions in a service.
+    let word = path.as_deref().map(|it| mounted_path(shared, it, Access::Change)).transpose()?;
+    let word = word.as_deref();
+    let session = folder_of_conflict(arguments, word, shared)?;
+    let path = path_in(&session, word)?;
     if is_one_request {
         let seen =
             seen.as_ref().map(|seen| format!("+{} ", last_argument(seen))).unwrap_or_default();
@@ -87,6 +88,9 @@ pub(crate) fn run(arguments: &ResolveArguments, shared: &SharedFlags) -> Result<
     let conflicts = fetch_conflicts(&session, Freshness::Fresh)?;
     check_node(&session, &choice, &conflicts)?;
     let files = by_file(&conflicts, &path, *all);
+    if let Some(word) = word.filter(|_| files.is_empty()) {
+        mention_service(shared, &session, word, &path);
+    }
     if files.is_empty() && !all {
         let text =
             format!("{} has no open conflict. `pickbox conflicts` lists them", session.name(&path));
@@ -103,6 +107,7 @@ pub(crate) fn run(arguments: &ResolveArguments, shared: &SharedFlags) -> Result<
 /// The folder of the conflicts that the arguments mean.
 fn folder_of_conflict(
     arguments: &ResolveArguments,
+    word: Option<&str>,
     shared: &SharedFlags,
 ) -> Result<Session, CliError> {
     let has = |session: &Session| {
@@ -112,10 +117,10 @@ fn folder_of_conflict(
             conflicts.iter().any(|it| it.path == path)
                 || !by_file(&conflicts, &path, arguments.all).is_empty()
         };
-        Ok(arguments.path_in(session).is_ok_and(is_named))
+        Ok(path_in(session, word).is_ok_and(is_named))
     };
-    let folders = HostFolders::of(shared, arguments.path.as_deref().as_slice())?;
-    match &arguments.path {
+    let folders = HostFolders::of(shared, word.as_slice())?;
+    match word {
         Some(word) if !arguments.all => folders.only_with(&format!("a conflict at '{word}'"), has),
         _ => folders.main_with("conflicts", has),
     }

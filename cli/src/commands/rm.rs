@@ -2,7 +2,7 @@
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::node::Freshness;
-use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_client::{Access, Session, SharedFlags, mention_service, mounted_path};
 use pickbox_host::exit::{CliError, Exit};
 
 use crate::shared::file_requests::{changed, terms};
@@ -21,8 +21,10 @@ pub(crate) struct RemoveArguments {
 }
 
 pub(crate) fn remove(arguments: &RemoveArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
-    let session = Session::open(shared, &[&arguments.path])?;
-    let path = session.path(&arguments.path, Access::Change)?;
+    // Scripts delete files that may be missing, so a bare word never means a service.
+    let word = &mounted_path(shared, &arguments.path, Access::Change)?;
+    let session = Session::open(shared, &[word])?;
+    let path = session.path(word, Access::Change)?;
     let terms = terms(arguments.if_version.as_deref())?;
     let mut node = session.client()?;
     // Only the message depends on this: the deletion reports its own errors.
@@ -30,6 +32,7 @@ pub(crate) fn remove(arguments: &RemoveArguments, shared: &SharedFlags) -> Resul
     let index = node.ask(|client| client.delete(&path, terms))?;
     let name = session.name(&path);
     let line = if is_missing {
+        mention_service(shared, &session, word, &path);
         format!("Nothing to delete: {name} does not exist")
     } else {
         format!("Deleted {name}")

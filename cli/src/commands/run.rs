@@ -7,7 +7,7 @@ use std::time::Duration;
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::client::Target;
 use pickbox_admin::node::Freshness;
-use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_client::{Access, Session, SharedFlags, mounted_path};
 use pickbox_hooks::guards::{check_link, replicated_folders};
 use pickbox_hooks::hook::{Hook, HookHost, HookJob, short_hash};
 use pickbox_hooks::inbox::StopOrder;
@@ -127,8 +127,11 @@ fn connect(
     word: &str,
     shared: &SharedFlags,
 ) -> Result<(Target, Option<PathBuf>, RelPath), CliError> {
+    let access = Access::Read(Freshness::Local);
+    // A bare word is a path that may appear later, even if a service has that name.
+    let word = &mounted_path(shared, word, access)?;
     let session = Session::open(shared, &[word])?;
-    let path = followed_path(&session, word, Access::Read(Freshness::Local))?;
+    let path = followed_path(shared, &session, word, access)?;
     if is_watched() {
         say(format_args!("Following {}. Press Ctrl-C to stop.", session.name(&path)));
     }

@@ -9,7 +9,7 @@ use pickbox_admin::join_tokens::{MirrorTerms, TokenReport};
 use pickbox_admin::mirrors::path_words;
 use pickbox_admin::node::Freshness;
 use pickbox_client::ask::{self, Output};
-use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_client::{Access, Session, SharedFlags, mention_service, mounted_path};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::settings::secret_file::NewFile;
 use pickbox_host::text::duration::seconds;
@@ -90,9 +90,15 @@ pub(crate) fn run(arguments: &TokenArguments, shared: &SharedFlags) -> Result<Ex
     }
     let directory =
         if let Action::Create(it) = &arguments.action { it.mirror.as_deref() } else { None };
+    // A bare word may name a future directory, and must not give a mirror the data of a service.
+    let directory = directory.map(|word| mounted_path(shared, word, Access::Name)).transpose()?;
+    let directory = directory.as_deref();
     let session = Session::open(shared, directory.as_slice())?;
     match &arguments.action {
-        Action::Create(arguments) => create(arguments, &session, shared.output()),
+        Action::Create(arguments) => {
+            let terms = directory.map(|word| mirror_terms(word, shared, &session)).transpose()?;
+            create(arguments, terms, &session, shared.output())
+        }
         Action::List(_) => list(session.target(), shared.output()),
         Action::Revoke(Revoke { id }) => revoke(id, &session, shared.output()),
     }
@@ -159,8 +165,12 @@ fn create_for_all(arguments: &Create, shared: &SharedFlags) -> Result<Exit, CliE
     Ok(Exit::Ok)
 }
 
-fn create(arguments: &Create, session: &Session, form: Output) -> Result<Exit, CliError> {
-    let terms = arguments.mirror.as_deref().map(|dir| mirror_terms(dir, session)).transpose()?;
+fn create(
+    arguments: &Create,
+    terms: Option<MirrorTerms>,
+    session: &Session,
+    form: Output,
+) -> Result<Exit, CliError> {
     let line = arguments.line(terms.as_ref())?;
     let token = arguments
         .deliver(form, || Ok(Zeroizing::new(ask::ask_ok(session.target(), &line)? + "\n")))?;
@@ -188,12 +198,18 @@ fn create(arguments: &Create, session: &Session, form: Output) -> Result<Exit, C
 }
 
 /// What a mirror token is to admit. An empty word, as from an unset variable, must not grant the whole folder.
-fn mirror_terms(dir: &str, session: &Session) -> Result<MirrorTerms, CliError> {
+fn mirror_terms(
+    dir: &str,
+    shared: &SharedFlags,
+    session: &Session,
+) -> Result<MirrorTerms, CliError> {
     if dir.is_empty() {
         let text = "The directory after --mirror is empty. For the whole folder, pass --mirror /.";
         return Err(CliError::Usage(text.to_owned()));
     }
-    Ok(MirrorTerms { directory: session.path(dir, Access::Name)? })
+    let directory = session.path(dir, Access::Name)?;
+    mention_service(shared, session, dir, &directory);
+    Ok(MirrorTerms { directory })
 }
 
 /// The address, if no other host can reach it.

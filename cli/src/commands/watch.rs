@@ -3,7 +3,9 @@
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::files::{WatchLine, WatchedChange};
 use pickbox_admin::node::Freshness;
-use pickbox_client::{Access, NodeClient, Session, SharedFlags, failed};
+use pickbox_client::{
+    Access, NodeClient, Session, SharedFlags, failed, mention_service, mounted_path,
+};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::show;
 use pickbox_host::text::time_text;
@@ -27,8 +29,12 @@ pub(crate) struct WatchArguments {
 }
 
 pub(crate) fn watch(arguments: &WatchArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
-    let session = Session::open(shared, &[&arguments.path])?;
-    let path = session.path(&arguments.path, Access::Read(Freshness::Local))?;
+    let access = Access::Read(Freshness::Local);
+    // A bare word is a path that may appear later, even if a service has that name.
+    let word = &mounted_path(shared, &arguments.path, access)?;
+    let session = Session::open(shared, &[word])?;
+    let path = session.path(word, access)?;
+    mention_service(shared, &session, word, &path);
     let NodeClient { client, target, .. } = session.client()?;
     let mut watch = client.watch(path, arguments.from.map(Index::new));
     // New changes happen now. For earlier ones only the modification time is known.

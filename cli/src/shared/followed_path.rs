@@ -1,7 +1,7 @@
 //! The path that `pickbox hook add` and `pickbox run` follow.
 
 use pickbox_admin::node::Freshness;
-use pickbox_client::{Access, Session};
+use pickbox_client::{Access, Session, SharedFlags, mention_service};
 use pickbox_hooks::Route;
 use pickbox_host::exit::CliError;
 use pickbox_host::text::output::say;
@@ -9,6 +9,7 @@ use pickbox_store::name::RelPath;
 
 /// Reads the word, and warns if it leads to nothing. Missing rights are reported here, and not as an endless wait.
 pub(crate) fn followed_path(
+    shared: &SharedFlags,
     session: &Session,
     word: &str,
     access: Access,
@@ -24,5 +25,6 @@ pub(crate) fn followed_path(
         Some(_) => return Ok(path),
     };
     say(format_args!("pickbox: warning: {} {warning}", session.name(&path)));
+    mention_service(shared, session, word, &path);
     Ok(path)
 }

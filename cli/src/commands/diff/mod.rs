@@ -11,7 +11,7 @@ use pickbox_admin::holds::ReportedPath;
 use pickbox_admin::node::Freshness;
 use pickbox_client::ask::freshness;
 use pickbox_client::moment::AtArgument;
-use pickbox_client::{Access, NodeClient, Session, SharedFlags, failed, service_or_path};
+use pickbox_client::{Access, NodeClient, SharedFlags, failed, open_service_or_path};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{
     OutputReader, Palette, Progress, harmless, is_terminal, offer, say, show_json,
@@ -55,13 +55,9 @@ pub(crate) struct DiffArguments {
 
 pub(crate) fn diff(arguments: &DiffArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     let freshness = freshness(arguments.local);
-    let word = arguments
-        .path
-        .as_deref()
-        .map(|it| service_or_path(shared, it, Access::Read(freshness)))
-        .transpose()?;
+    let (session, word) =
+        open_service_or_path(shared, arguments.path.as_deref(), Access::Read(freshness))?;
     let word = word.as_deref();
-    let session = Session::open(shared, word.as_slice())?;
     let mut node = session.client()?;
     let then = arguments.at.resolve(&mut node, freshness)?;
     let moment = arguments.to_at.resolve(&mut node, freshness)?;

@@ -6,7 +6,7 @@ use std::path::Path;
 use pickbox_admin::client::{Address, Target};
 use pickbox_admin::status::Role;
 use pickbox_client::ask::fetch_status;
-use pickbox_client::{Access, Session, SharedFlags, physical};
+use pickbox_client::{Access, Session, SharedFlags, mounted_path, physical};
 use pickbox_hooks::definition::HookDefinition;
 use pickbox_hooks::hook::HookJob;
 use pickbox_hooks::live_link::absolute_link;
@@ -101,6 +101,9 @@ fn for_one_folder(
     shared: &SharedFlags,
     mut job: HookJob,
 ) -> Result<WantedHook, CliError> {
+    // A bare word is a path that may appear later, even if a service has that name.
+    let on = on.map(|word| mounted_path(shared, word, Access::Name)).transpose()?;
+    let on = on.as_deref();
     let session = Session::open(shared, on.as_slice())?;
     let folder = folder_of(&session)?;
     if job.is_one_at_a_time && session.status().is_ok_and(|it| it.role == Role::Mirror) {
@@ -110,7 +113,7 @@ fn for_one_folder(
                 .to_owned(),
         ));
     }
-    job.path = on.map(|word| followed_path(&session, word, Access::Name)).transpose()?;
+    job.path = on.map(|word| followed_path(shared, &session, word, Access::Name)).transpose()?;
     let occasion = match &job.path {
         Some(path) => format!("after each change of {}", session.name(path)),
         None => format!("when there is news about {}", session.folder_name()),

@@ -16,7 +16,7 @@ use pickbox_admin::files::client::NoPast;
 use pickbox_admin::node::{Freshness, VersionReport, VersionState};
 use pickbox_client::ask::freshness;
 use pickbox_client::moment::AtArgument;
-use pickbox_client::{Access, NodeClient, Session, SharedFlags, service_or_path};
+use pickbox_client::{Access, NodeClient, Session, SharedFlags, open_service_or_path};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{is_terminal, say, show, show_json, table};
 use pickbox_host::text::time_text;
@@ -127,13 +127,9 @@ impl LogFilter<'_> {
 
 pub(crate) fn log(arguments: &LogArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     let freshness = freshness(arguments.local);
-    let word = arguments
-        .path
-        .as_deref()
-        .map(|it| service_or_path(shared, it, Access::Read(freshness)))
-        .transpose()?;
+    let (session, word) =
+        open_service_or_path(shared, arguments.path.as_deref(), Access::Read(freshness))?;
     let word = word.as_deref();
-    let session = Session::open(shared, word.as_slice())?;
     let path = word.map_or_else(
         || Ok(session.here()),
         |it| session.path(it, Access::ReadChanges(freshness)),

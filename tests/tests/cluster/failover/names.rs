@@ -2,11 +2,12 @@
 
 use std::fs;
 
-use pickbox_tests::cluster::Cluster;
+use pickbox_tests::cluster::{Cluster, HookRunner};
 
 use super::pinned::{fill, serve, work};
 use super::restoring::{paste, refused};
 use super::services::stop;
+use crate::locks::{finish, start};
 
 /// Mount points that no host has, as on one without the service.
 const DATA: &str = "/srv/no-such/db";
@@ -125,6 +126,111 @@ fn a_path_wins_over_a_name_even_after_it_was_deleted() {
     cluster.await_content("shop", "page");
     cluster.assert_prints(0, &["service", "stop", "shop"], 0, &["shop is stopped"]);
     cluster.assert_prints(0, &["ls", "shop.service"], 0, &[DATA_DIRECTORY]);
+}
+
+/// The first lines that `watch` prints, up to the one with `last`.
+fn watched(cluster: &Cluster, word: &str, last: &str) -> String {
+    let mut command = cluster.tool(0, &["watch", word, "--from", "0"]);
+    let output = cluster.root().join("watched");
+    let file = fs::File::create(&output).unwrap();
+    let mut watch = command.stdout(file.try_clone().unwrap()).stderr(file).spawn().unwrap();
+    cluster.await_that(last, |_| fs::read_to_string(&output).unwrap().contains(last));
+    watch.kill().unwrap();
+    watch.wait().unwrap();
+    fs::read_to_string(output).unwrap()
+}
+
+/// A local file for `put`.
+fn draft(cluster: &Cluster) -> String {
+    let file = cluster.root().join("page");
+    fs::write(&file, "text").unwrap();
+    file.to_str().unwrap().to_owned()
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn commands_that_change_or_follow_a_path_take_a_mount_point() {
+    let cluster = with_data(&[DATA]);
+    let draft = draft(&cluster);
+    let mounted = |name: &str| format!("{DATA}/{name}");
+    let inner = |name: &str| format!("app/{DATA_DIRECTORY}/{name}");
+    let head = mounted("head");
+    for words in [&["rm", &head][..], &["put", &draft, &head], &["mv", &head, "taken"]] {
+        cluster.assert_prints(1, words, 1, &["writer"]);
+    }
+    cluster.assert_prints(0, &["put", &draft, &mounted("")], 0, &[&inner("page")]);
+    cluster.assert_prints(0, &["mkdir", &mounted("new")], 0, &[&inner("new")]);
+    cluster.assert_prints(0, &["mv", &mounted("page"), &mounted("new/page")], 0, &[]);
+    cluster.await_content(&inner("new/page"), "text");
+    cluster.assert_prints(0, &["rm", &mounted("table")], 0, &["Deleted", &inner("table")]);
+    cluster.assert_prints(0, &["resolve", &head, "--take", "newer"], 1, &[&inner("head")]);
+    // With a folder in the place of an address, the words become absolute paths.
+    let script = format!(r#""$P" put --folder "$F" page {DATA}/new/"#);
+    finish(start(&cluster, 0, &script), 0, &inner("new/page"));
+    cluster.assert_prints(0, &["token", "create", "--mirror", DATA], 0, &[DATA_DIRECTORY]);
+    finish(
+        start(&cluster, 0, &format!(r#"timeout 30 "$P" own $A {DATA} -- true"#)),
+        1,
+        "has a writer already",
+    );
+    for word in ["shop", DATA] {
+        let undo = ["undo", "--since", "@bad", "--exclude", word, "--dry-run"];
+        let (text, code) = cluster.pickbox(0, &undo);
+        assert!(code == Some(0) && !text.contains("table"), "{text}");
+    }
+    assert!(!watched(&cluster, DATA, &inner("new/page")).contains("app/turns"));
+    let hooks = HookRunner::new(&cluster, 0);
+    let (text, code) = hooks.hook(&["add", "data", "--on", DATA, "--", "true"]);
+    assert!(code == Some(0) && text.contains(DATA_DIRECTORY), "{text}");
+    cluster.assert_prints(0, &["stat", "srv"], 1, &[]);
+
+    // A folder that has the first component keeps the reading of 0.6.0, also for a missing file.
+    cluster.assert_prints(0, &["mkdir", "/srv"], 0, &[]);
+    cluster.assert_prints(0, &["rm", &head], 0, &["Nothing to delete", &inner("head")]);
+    cluster.assert_prints(0, &["put", &draft, &head], 0, &[]);
+    cluster.await_content(&head[1..], "text");
+    assert_eq!(state(&cluster, DATA_DIRECTORY).0, "new");
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_word_that_may_be_a_new_or_missing_path_never_means_a_service() {
+    let cluster = with_data(&["/no-such"]);
+    let draft = draft(&cluster);
+    let hint = "For the service, pass ./app";
+    for word in ["shop", "shop.service", "/no-such"] {
+        cluster.assert_prints(0, &["rm", word], 0, &["Nothing to delete", hint]);
+        cluster.assert_prints(0, &["mv", word, "taken"], 1, &[hint]);
+        cluster.assert_prints(0, &["resolve", word, "--all", "--take", "ours"], 0, &[hint]);
+    }
+    cluster.assert_prints(0, &["token", "create", "--mirror", "shop"], 0, &["no directory", hint]);
+    watched(&cluster, "shop", hint);
+    let (text, code) =
+        HookRunner::new(&cluster, 0).hook(&["add", "later", "--on", "shop", "--", "true"]);
+    assert!(
+        code == Some(0) && text.contains("does not exist yet") && text.contains(hint),
+        "{text}"
+    );
+    cluster.assert_prints(0, &["put", &draft, "shop.service"], 0, &[]);
+    cluster.assert_prints(0, &["mv", "shop.service", "/no-such"], 0, &[]);
+    cluster.await_content("no-such", "text");
+    finish(start(&cluster, 0, r#""$P" own $A shop -- true"#), 0, hint);
+    assert_eq!(state(&cluster, DATA_DIRECTORY), ("new".to_owned(), true));
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_lock_takes_a_mount_point_only_where_it_was_refused() {
+    // The parent of this one exists.
+    let refused = "/usr/no-such";
+    let cluster = with_data(&[DATA, refused]);
+    for (word, locked) in [("shop", "./shop"), (DATA, &DATA[1..]), (refused, "app/usr-no-such")] {
+        let script = format!(r#""$P" lock $A {word} -- "$P" lock $A {locked} --wait 0s -- true"#);
+        let output = start(&cluster, 0, &script).wait_with_output().unwrap();
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert!(text.contains("is locked by another client"), "{word}: {text}");
+        assert_eq!(text.contains("For the service"), word == DATA, "{word}: {text}");
+    }
 }
 
 #[test]
