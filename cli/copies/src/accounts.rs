@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pickbox_store::access_list::Principal;
-use pickbox_store::folder::{Accounts, Dir, KeptNumbers, LocalAccount};
+use pickbox_store::folder::{AccountUnknown, Accounts, Dir, KeptNumbers, LocalAccount};
 use pickbox_store::name::RelPath;
 use pickbox_store::owner::{Account, AccountKind, Ids};
 use serde::{Deserialize, Serialize};
@@ -19,13 +19,12 @@ enum UsedAccount {
 }
 
 impl UsedAccount {
-    /// `None` while the name service has no answer.
-    fn look_up(&self, accounts: &mut Accounts) -> Option<LocalAccount> {
+    fn look_up(&self, accounts: &mut Accounts) -> Result<LocalAccount, AccountUnknown> {
         match self {
             // No number is passed as held. The result has to be the number that an entry is given, which may be a kept
             // one: otherwise its mark would vouch for an owner that it does not have.
-            Self::Owner(kind, account) => accounts.local_owner(*kind, account, 0).ok(),
-            Self::Listed(kind, who) => accounts.local_principal(*kind, who).ok(),
+            Self::Owner(kind, account) => accounts.local_owner(*kind, account, 0),
+            Self::Listed(kind, who) => accounts.local_principal(*kind, who),
         }
     }
 
@@ -51,7 +50,7 @@ pub struct AccountNumbers(Vec<(UsedAccount, Option<u32>)>);
 impl AccountNumbers {
     /// Whether a new copy would get other numbers.
     pub fn are_outdated(&self, accounts: &mut Accounts) -> bool {
-        self.0.iter().any(|(used, id)| used.look_up(accounts).is_some_and(|now| now.id != *id))
+        self.0.iter().any(|(used, id)| used.look_up(accounts).is_ok_and(|now| now.id != *id))
     }
 }
 
@@ -62,6 +61,12 @@ pub(crate) struct TreeAccounts {
     /// Each with a path that has used it.
     paths: BTreeMap<UsedAccount, RelPath>,
     local: BTreeMap<UsedAccount, LocalAccount>,
+    /// The version of the host's account tables at the latest review.
+    version: Option<u64>,
+    /// The accounts that the name service has answered for since the tables got that version.
+    confirmed: BTreeSet<UsedAccount>,
+    /// The others, each with its failed look-up. Their entries may have a number that is another account's by now.
+    doubtful: BTreeMap<UsedAccount, AccountUnknown>,
     own: OwnNumbers,
     /// Those of the accounts that are missing now.
     kept: KeptNumbers,
@@ -74,6 +79,9 @@ impl TreeAccounts {
             has_owners,
             paths: BTreeMap::new(),
             local: BTreeMap::new(),
+            version: None,
+            confirmed: BTreeSet::new(),
+            doubtful: BTreeMap::new(),
             own: OwnNumbers::default(),
             kept: KeptNumbers::new(),
         }
@@ -149,29 +157,54 @@ impl TreeAccounts {
         accounts.keep(self.kept.clone());
     }
 
-    /// Looks all up again, and returns whether one has another number now.
+    /// Looks all up again, and returns whether one has another number now, or has just become doubtful.
     pub(crate) fn review(&mut self, tree: &WantedTree, accounts: &mut Accounts) -> bool {
         self.keep_own_numbers(accounts);
+        let version = accounts.version();
+        if std::mem::replace(&mut self.version, version) != version {
+            self.confirmed.clear();
+        }
         let mut has_changed = false;
         for used in self.paths.keys() {
-            if let Some(now) = used.look_up(accounts) {
-                has_changed |=
-                    self.local.insert(used.clone(), now).is_some_and(|it| it.id != now.id);
+            match used.look_up(accounts) {
+                Ok(now) => {
+                    let was_doubtful = self.doubtful.remove(used).is_some();
+                    let before = self.local.insert(used.clone(), now);
+                    // Entries may have been passed over while this process had no answer at all.
+                    has_changed |= before.map_or(was_doubtful, |it| it.id != now.id);
+                    self.confirmed.insert(used.clone());
+                }
+                // Nothing suggests another number, so an outage alone does not stop a mirror.
+                Err(_) if self.confirmed.contains(used) => {}
+                // The old number stays in `local`, since the marks must say what the entries have. But staged entries
+                // must not be put in place with it, so this counts as a change.
+                Err(unknown) => {
+                    let is_new = self.doubtful.insert(used.clone(), unknown).is_none();
+                    has_changed |= is_new && self.local.contains_key(used);
+                }
             }
         }
-        // Only a missing account is worth a search of the tree: it is reported until its last file is gone.
+        // Only a missing or doubtful account is worth a search of the tree: it is reported until its last file is gone.
         let is_used = |used: &UsedAccount| {
             self.paths
                 .get(used)
                 .and_then(|path| tree.get(path))
                 .is_some_and(|it| self.used_by(it).contains(used))
         };
-        if self.local.iter().any(|(used, local)| local.is_missing && !is_used(used)) {
+        let missing = self.local.iter().filter(|(_, local)| local.is_missing).map(|(used, _)| used);
+        if !missing.chain(self.doubtful.keys()).all(is_used) {
             self.paths.clear();
             self.add(tree, tree.keys());
             self.local.retain(|used, _| self.paths.contains_key(used));
+            self.confirmed.retain(|used| self.paths.contains_key(used));
+            self.doubtful.retain(|used, _| self.paths.contains_key(used));
         }
         has_changed
+    }
+
+    /// A failed look-up that leaves open whether the entries in place have the right numbers.
+    pub(crate) fn doubt(&self) -> Option<&AccountUnknown> {
+        self.doubtful.values().next()
     }
 
     /// The numbers of an entry's accounts.

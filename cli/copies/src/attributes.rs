@@ -125,6 +125,16 @@ impl HostRights {
         has_changed
     }
 
+    /// Fails if the latest review could not tell whether the entries in place have the right numbers.
+    pub(crate) fn require_answers(&self) -> Result<(), CopyFailure> {
+        match self.in_use.doubt() {
+            Some(unknown) => Err(CopyFailure::Host(format!(
+                "the owners and ACLs of the files cannot be checked, because {unknown}"
+            ))),
+            None => Ok(()),
+        }
+    }
+
     pub(crate) fn mark(&self, entry: &WantedEntry) -> RightsMark {
         let way = (self.mapping() == AccountMapping::ByNumber, self.keeps_owners, self.user.0.uid);
         let mut bytes = postcard::to_allocvec(&(way, &entry.attributes)).unwrap_or_default();

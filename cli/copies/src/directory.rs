@@ -340,7 +340,8 @@ impl KeptDirectory {
     /// complete tree.
     ///
     /// # Errors
-    /// If the directory is not equal to the tree. The paths then stay suspect.
+    /// If the directory is not equal to the tree. The paths then stay suspect. Also if the accounts of this host may have
+    /// other numbers, and the name service does not say.
     pub fn pass(&mut self, supplier: &mut dyn Supplier) -> Result<BTreeSet<RelPath>, CopyFailure> {
         self.replaced.clear();
         if self.rights.review(&self.wanted, self.state.root(), &self.ledger) {
@@ -373,6 +374,8 @@ impl KeptDirectory {
                  entry, or keep the state directory on the same mount as the directory"
             )));
         }
+        // This comes last, so that changes which need no look-up, such as deletions, do not wait for the name service.
+        self.rights.require_answers()?;
         Ok(std::mem::take(&mut self.arriving))
     }
 

@@ -1,5 +1,7 @@
 //! Whole passes on a real directory, with a node in memory.
 
+mod name_service;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
