@@ -108,7 +108,8 @@ impl Engine {
     /// Whether the log has moved on from a file in a way that leaves no row in the history, such as a rename.
     fn is_outdated(&self, row: &Placed, view: &View) -> Result<bool, Fatal> {
         let Some(path) = self.own_path(row)? else { return self.was_renamed(view) };
-        Ok(self.was_in_exact_past(&path, &view.body)? || self.was_renamed(view)?)
+        let Some(seen) = &row.seen else { return Ok(false) };
+        Ok(self.was_in_exact_past(&path, &view.body, &seen.stat)? || self.was_renamed(view)?)
     }
 
     /// Whether a large file may be a known version, so that it must be read before it is offered to other nodes.

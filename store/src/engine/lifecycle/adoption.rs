@@ -17,6 +17,8 @@ use crate::time::Time;
 
 /// The row of the engine's table that exists until all existing files are adopted.
 pub(super) const ADOPTING_ROW: &str = "adopting";
+/// The row with the [`FormerStarts`]. It stays after an adoption, and is apart so that older versions can read the other.
+const FORMER_STARTS_ROW: &str = "former_starts";
 /// How many versions of a path are compared, the newest first: as many as LOG lists.
 pub(in crate::engine) const VERSIONS_MAX: usize = 1_000;
 
@@ -51,10 +53,31 @@ struct AdoptionNote {
     rule: ExistingFilesPolicy,
 }
 
+/// When the last two adoptions of a former folder began.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct FormerStarts {
+    earlier: Option<Time>,
+    latest: Time,
+}
+
+impl FormerStarts {
+    fn load(index: &Index) -> Result<Option<Self>, Fatal> {
+        Ok(meta_of(index, FORMER_STARTS_ROW)?.and_then(|bytes| postcard::from_bytes(&bytes).ok()))
+    }
+
+    fn note(index: &Index, latest: Time) -> Result<(), Fatal> {
+        let earlier = Self::load(index)?.map(|starts| starts.latest);
+        let bytes = postcard::to_allocvec(&Self { earlier, latest }).map_err(|_| Fatal::Encode)?;
+        set_meta_of(index, FORMER_STARTS_ROW, &bytes)
+    }
+}
+
 /// An adoption in progress.
 #[derive(Debug)]
 pub(in crate::engine) struct Adoption {
     note: AdoptionNote,
+    /// When the adoption of a former folder before this one began.
+    earlier_start: Option<Time>,
     /// Once all else is adopted: the paths that could not be read, for which it goes on.
     unread: Option<Vec<RelPath>>,
     /// The large files that were read, and are no versions of the log.
@@ -68,8 +91,9 @@ pub(in crate::engine) fn note(
     rule: ExistingFilesPolicy,
     since: Time,
 ) -> Result<(), Fatal> {
-    if claim == Claim::ExistingFiles {
-        first_files::note(index, since)?;
+    match claim {
+        Claim::ExistingFiles => first_files::note(index, since)?,
+        Claim::Former => FormerStarts::note(index, since)?,
     }
     write_note(index, AdoptionNote { claim, since, rule })
 }
@@ -95,7 +119,8 @@ fn write_note(index: &Index, note: AdoptionNote) -> Result<(), Fatal> {
 pub(super) fn under_way(index: &Index) -> Result<Option<Adoption>, Fatal> {
     let bytes = meta_of(index, ADOPTING_ROW)?;
     let note = bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok());
-    Ok(note.map(|note| Adoption { note, unread: None, unknown: BTreeSet::new() }))
+    let earlier_start = FormerStarts::load(index)?.and_then(|starts| starts.earlier);
+    Ok(note.map(|note| Adoption { note, earlier_start, unread: None, unknown: BTreeSet::new() }))
 }
 
 impl Adoption {
@@ -144,6 +169,12 @@ impl Adoption {
     /// Whether a file was there before the adoption, which may have set its mode and time since.
     pub(super) fn was_there(&self, stat: &Stat) -> bool {
         was_there(stat, self.note.since)
+    }
+
+    /// Whether the earlier adoption began after `older` was made, and before `newer` was. In a copy of the folder all
+    /// files are newer, so the order in which they were copied does not count.
+    pub(super) fn earlier_began_between(&self, older: &Stat, newer: &Stat) -> bool {
+        self.earlier_start.is_some_and(|start| was_there(older, start) && !was_there(newer, start))
     }
 }
 

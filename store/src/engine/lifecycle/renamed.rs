@@ -16,13 +16,19 @@ use crate::record::{Body, FileId};
 const TWINS_MAX: usize = 64;
 
 impl Engine {
-    /// Whether the exact past has this body at this path, in a file whose later changes this folder has missed.
-    pub(super) fn was_in_exact_past(&self, path: &RelPath, body: &Body) -> Result<bool, Fatal> {
+    /// Whether the exact past has this body at this path, in a file whose later changes this folder has missed. `found` is
+    /// what the folder has there.
+    pub(super) fn was_in_exact_past(
+        &self,
+        path: &RelPath,
+        body: &Body,
+        found: &Stat,
+    ) -> Result<bool, Fatal> {
         if self.index.past().is_none() {
             return Ok(false);
         }
         for (id, _) in self.index.ever_at(path)?.into_iter().filter(|(_, had)| had == body) {
-            if !self.shows_move_of(id, path)? {
+            if !self.shows_move_of(id, path, found)? {
                 return Ok(true);
             }
         }
@@ -31,12 +37,18 @@ impl Engine {
 
     /// Whether the folder has a file of the log where it went after it left `former`. Then a user made what is at
     /// `former` now. If other files had that new path too, the folder may have one of those.
-    fn shows_move_of(&self, id: FileId, former: &RelPath) -> Result<bool, Fatal> {
+    fn shows_move_of(&self, id: FileId, former: &RelPath, found: &Stat) -> Result<bool, Fatal> {
         let Some(now) = self.index.path_of(id)?.filter(|now| now != former) else {
             return Ok(false);
         };
-        Ok(self.existing_at_path_of(id)?.is_some()
-            && self.index.ever_at(&now)?.iter().all(|(other, _)| *other == id))
+        let Some(there) = self.existing_at_path_of(id)? else { return Ok(false) };
+        // An adoption fetches the new name, and removes the old one in a step of its own. So a snapshot from between
+        // these has both, although no user has made anything.
+        let adoption = self.lifecycle.adoption.as_ref();
+        if adoption.is_some_and(|adoption| adoption.earlier_began_between(found, &there)) {
+            return Ok(false);
+        }
+        Ok(self.index.ever_at(&now)?.iter().all(|(other, _)| *other == id))
     }
 
     /// Whether the log has this file at another path, by a rename that this folder has missed.

@@ -2,6 +2,8 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::thread::sleep;
+use std::time::Duration;
 
 use rustix::io::Errno;
 
@@ -13,6 +15,9 @@ use crate::engine::ports::{Answer, Query, Scope, WatchRequest};
 use crate::engine::{Event, FolderRule};
 use crate::name::{Name, RelPath};
 use crate::observation::{Observation, Seen, Sighting};
+
+/// Longer than a tick of the clock that gives files their times.
+const CLOCK_TICK: Duration = Duration::from_millis(20);
 
 fn stamp(fleet: &Fleet) -> PathBuf {
     let mut entries = fs::read_dir(fleet.hosts[0].state()).unwrap().flatten();
@@ -84,6 +89,61 @@ fn a_restored_disk_is_brought_up_to_date_also_after_a_kill() {
     fleet.start(0);
     fleet.kill(0);
     assert_eq!(outcome(&mut fleet, FolderRule::Marked), CURRENT);
+}
+
+/// Restores a snapshot that has the old names, and then one that also has the new names. Returns the names at the end.
+fn names_after_two_restores(between: impl FnOnce(&Fleet)) -> Vec<String> {
+    let mut fleet = Fleet::of(2, Level::UNTRACK);
+    fleet.settle();
+    fs::create_dir(fleet.hosts[0].path("old-directory")).unwrap();
+    share(&mut fleet, 0, "old-file", "text");
+    let backup = Backup::take(&fleet);
+    let old = ["old-directory", "old-file"].map(|name| fleet.hosts[0].path(name));
+    let new = ["new-directory", "new-file"].map(|name| fleet.hosts[0].path(name));
+    let aside = ["old-directory", "old-file"].map(|name| backup.folder.join(name));
+    let rename = |from: &[PathBuf], to: &[PathBuf]| {
+        from.iter().zip(to).for_each(|(from, to)| fs::rename(from, to).unwrap());
+    };
+    rename(&old, &new);
+    fleet.converge();
+    fleet.stop(0);
+
+    // The first adoption fetches the new names. The entries with the old names keep their inodes outside meanwhile.
+    fs::remove_dir(&new[0]).unwrap();
+    fs::remove_file(&new[1]).unwrap();
+    fs::rename(stamp(&fleet), &backup.stamp).unwrap();
+    sleep(CLOCK_TICK);
+    fleet.start(0);
+    sleep(CLOCK_TICK);
+    fleet.settle();
+    fleet.converge();
+    fleet.stop(0);
+
+    rename(&aside, &old);
+    between(&fleet);
+    fs::rename(stamp(&fleet), &backup.stamp).unwrap();
+    sleep(CLOCK_TICK);
+    fleet.start(0);
+    fleet.settle();
+    fleet.converge();
+    fleet.assert_same();
+    fleet.hosts[1].tree().into_keys().collect()
+}
+
+/// Source: the simulated folder.
+#[test]
+fn a_snapshot_from_within_an_adoption_brings_back_no_former_names() {
+    assert_eq!(names_after_two_restores(|_| ()), ["new-directory", "new-file"]);
+}
+
+#[test]
+fn what_a_user_made_at_a_former_name_after_an_adoption_is_sent() {
+    let names = names_after_two_restores(|fleet| {
+        let host = &fleet.hosts[0];
+        fs::remove_dir(host.path("old-directory")).unwrap();
+        fs::create_dir(host.path("old-directory")).unwrap();
+    });
+    assert_eq!(names, ["new-directory", "new-file", "old-directory"]);
 }
 
 #[test]
