@@ -51,8 +51,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// hold, a waiting SQLite database or a mount that hides replicated files lets the others go first. If it does run the
 /// command, `PICKBOX_UNSETTLED` lists those paths. A command that fails or is killed is not run again.
 #[doc = "\n\n"]
-/// In the directory of a service, or another one with the rule writer, only the writer runs the command. The other
-/// hosts exit with 1 if it does not.
+/// In the directory of a service, only the writer runs the command, unless you pass --any-host. The other hosts exit
+/// with 1 if it does not. In another directory with the rule writer, they only let the writer go first.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "once")]
 pub(crate) struct OnceArguments {
@@ -70,6 +70,10 @@ pub(crate) struct OnceArguments {
     /// never run the command on a host with a hold, a waiting SQLite database or such a mount; use it for backups
     #[argh(switch)]
     strict: bool,
+
+    /// let any host run the command, even in the directory of a service; use it for jobs that only read there
+    #[argh(switch)]
+    any_host: bool,
 }
 
 /// Runs `command` if it gets the key. The command replaces this process, unless it becomes a part of a service.
@@ -78,7 +82,7 @@ pub(crate) fn run_once(
     shared: &SharedFlags,
     command: &[OsString],
 ) -> Result<ExitCode, CliError> {
-    let OnceArguments { key, ttl, timeout, strict } = arguments;
+    let OnceArguments { key, ttl, timeout, strict, any_host } = arguments;
     let shown = shell_word(key);
     let Some((program, words)) = command.split_first() else {
         let text = format!("The command to run is missing: pickbox once {shown} -- COMMAND...");
@@ -96,7 +100,7 @@ pub(crate) fn run_once(
     let (mut node, ttl) = (session.client()?, Duration::from_secs(*ttl));
     // After a longer wait, the key of a host that ran the job meanwhile might be free again.
     let timeout = Duration::from_secs(*timeout).min(ttl / 2).min(TIMEOUT_MAX);
-    let directory = WriterDirectory::around_here(&session)?;
+    let directory = if *any_host { None } else { WriterDirectory::around_here(&session)? };
     let patience = (timeout + HEAD_START + CLOCK_SKEW).min(ttl * 3 / 4);
     if let Some(directory) = &directory
         && !directory.await_key(&mut node, key, clock::now() + patience)?

@@ -2,19 +2,32 @@
 //!
 //! The supervisor knows the parent of the job by its title and its working directory, and pauses and ends all that
 //! descends from it. The parent itself is never stopped: `sudo` and `su` would stop with it, and not continue.
+//!
+//! A job may stop its own service, as a cold backup does. The command for that finds the parent as a [`CallingJob`], and
+//! has it put its title aside until that command has ended. This works with supervisors of earlier releases too.
 
 use std::ffi::CStr;
 use std::io;
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
 use pickbox_host::text::output::is_watched;
+use pickbox_raft::clock;
+use pickbox_store::name::RelPath;
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, wait};
 
-use crate::signals::{FATAL, SignalInbox};
+use crate::pausing::{DataPlace, Extent};
+use crate::processes::{PAUSE, ProcessId, ProcessStat, Title};
+use crate::service::JOB_GRACE;
+use crate::signals::{FATAL, SPARE_JOB, SignalInbox};
 
 /// The name of the parent in lists of processes.
 pub(crate) const TITLE: &CStr = c"pickbox-job";
+/// Its name while the job is spared. A supervisor keeps looking at a process with this name.
+const SPARED_TITLE: &CStr = c"pickbox";
+/// How long a parent may take to put its title aside. One of 0.6.0 never does.
+const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// Runs the command, passes signals on, and returns its exit code as a shell reports it. Call it on the main thread.
 ///
@@ -26,6 +39,7 @@ pub fn run_job(command: &mut Command) -> io::Result<u8> {
     let mut signals = SignalInbox::open()?;
     let job = Pid::from_child(&command.spawn()?);
     SignalInbox::block()?;
+    let mut stoppers: Vec<ProcessId> = Vec::new();
     loop {
         while let Some((child, status)) = wait(WaitOptions::NOHANG)? {
             if child == job {
@@ -33,7 +47,8 @@ pub fn run_job(command: &mut Command) -> io::Result<u8> {
                 return Ok(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1));
             }
         }
-        for signal in signals.receive(Duration::MAX) {
+        let patience = if stoppers.is_empty() { Duration::MAX } else { PAUSE };
+        for signal in signals.receive(patience) {
             match signal {
                 // The terminal sends these to the job too.
                 Signal::INT | Signal::QUIT if is_watched() => {}
@@ -45,5 +60,69 @@ pub fn run_job(command: &mut Command) -> io::Result<u8> {
                 _ => {}
             }
         }
+        let senders = signals.take_spare_requests().into_iter().filter_map(ProcessStat::of);
+        stoppers.extend(senders.map(|it| it.id()));
+        // However that command ends, the job is a part of the service again afterwards.
+        stoppers.retain(|it| it.is_alive());
+        rustix::thread::set_name(if stoppers.is_empty() { TITLE } else { SPARED_TITLE })?;
+    }
+}
+
+/// The job of a service that this process belongs to.
+#[derive(Debug)]
+pub struct CallingJob {
+    /// More than one if a job has called `pickbox once` itself.
+    parents: Vec<ProcessStat>,
+}
+
+impl CallingJob {
+    /// `None` if this process is in no job of the service that has this directory. `folder` is asked for the top of the
+    /// folder only if the process is in any job.
+    #[must_use]
+    pub fn find(directory: &RelPath, folder: impl FnOnce() -> Option<PathBuf>) -> Option<Self> {
+        let own = getpid().as_raw_pid();
+        let line = std::iter::successors(ProcessStat::of(own), |it| ProcessStat::of(it.parent));
+        let mut parents: Vec<_> = line.filter(|it| it.title == Title::Job).collect();
+        if parents.is_empty() {
+            return None;
+        }
+        let place = DataPlace::find(&folder()?, directory)?;
+        parents.retain(|parent| {
+            // After `runuser`, this process may not look at its ancestors. It has usually inherited their directory.
+            let is_inside = place.has_as_directory(parent.pid);
+            is_inside.or_else(|| place.has_as_directory(own)) == Some(true)
+        });
+        (!parents.is_empty()).then_some(Self { parents })
+    }
+
+    /// Takes the job out of its service until this process ends. Returns whether that has worked.
+    #[must_use]
+    pub fn spare(&self) -> bool {
+        if self.parents.iter().any(ProcessStat::refuses_signals) {
+            return false;
+        }
+        let until = clock::now() + ANSWER_MAX;
+        let has_title = |parent: &&ProcessStat| {
+            ProcessStat::of(parent.pid).is_some_and(|now| now.title == Title::Job)
+        };
+        while let Some(parent) = self.parents.iter().find(has_title) {
+            if clock::now() >= until {
+                return false;
+            }
+            // It is repeated, because a parent that has only just started its job ignores it.
+            parent.signal(SPARE_JOB);
+            std::thread::sleep(PAUSE);
+        }
+        true
+    }
+
+    /// Ends all processes of the job but this one, as the supervisor would have done.
+    pub fn end(&self) {
+        let roots = self.parents.iter().map(ProcessStat::id).collect();
+        let is_spared = |process: &ProcessStat| {
+            process.refuses_signals() || self.parents.iter().any(|it| it.pid == process.pid)
+        };
+        let extent = Extent { containers: roots, ..Extent::default() };
+        extent.end_processes(None, |waited| waited < JOB_GRACE, is_spared);
     }
 }

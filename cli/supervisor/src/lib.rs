@@ -38,7 +38,7 @@ pub use driver::{Duties, supervise};
 pub use foreground::{LockedEnd, run_while_held};
 pub use held_lock::TOKENS;
 pub use held_lock::{HeldLock, LockName};
-pub use job::run_job;
+pub use job::{CallingJob, run_job};
 pub use lock_queue::take_in_turn;
 pub use pausing::{CgroupEntry, CutOptions, resumer};
 pub use reaper::Reaper;

@@ -23,7 +23,7 @@ use crate::unit::{GateSpan, Unit};
 /// How long a command may take to stop. It is also the default of systemd.
 pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 /// The time between SIGTERM and SIGKILL for the jobs of a command. Its lock may be about to run out.
-const JOB_GRACE: Duration = Duration::from_millis(500);
+pub(super) const JOB_GRACE: Duration = Duration::from_millis(500);
 /// Where a program is looked for without `PATH` (exec(3)).
 const DEFAULT_PATH: &str = "/bin:/usr/bin";
 

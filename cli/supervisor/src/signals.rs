@@ -1,5 +1,6 @@
 //! Receives the signals that are meant for a command, without changing what the command inherits.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -10,16 +11,25 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 use pickbox_host::exit::CliError;
 use pickbox_host::threads::start_detached;
 use rustix::event::{PollFd, PollFlags, poll};
-use rustix::process::Signal;
+use rustix::process::{RawPid, Signal};
 use rustix::time::Timespec;
 use signal_hook::flag;
 
 /// The signals that would end this process.
 pub(super) const FATAL: [Signal; 6] =
     [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM, Signal::USR1, Signal::USR2];
-/// Those of job control and of the terminal.
-const OTHERS: [Signal; 6] =
-    [Signal::TSTP, Signal::TTIN, Signal::TTOU, Signal::CONT, Signal::CHILD, Signal::WINCH];
+/// Asks the parent of a [job](crate::job) to have it spared. Every other process ignores this signal by default.
+pub(super) const SPARE_JOB: Signal = Signal::URG;
+/// That one, and those of job control and of the terminal.
+const OTHERS: [Signal; 7] = [
+    SPARE_JOB,
+    Signal::TSTP,
+    Signal::TTIN,
+    Signal::TTOU,
+    Signal::CONT,
+    Signal::CHILD,
+    Signal::WINCH,
+];
 
 /// The signals that this process has received. They are blocked and read from a descriptor, but only after the start of
 /// the command, which would inherit the mask. Until then, handlers note the fatal ones.
@@ -34,6 +44,8 @@ pub(crate) struct SignalInbox {
     is_terminated: bool,
     /// Who has sent the first SIGTERM, if that is known.
     terminator: Option<u32>,
+    /// Who has sent [`SPARE_JOB`].
+    spare_requests: BTreeSet<RawPid>,
 }
 
 impl SignalInbox {
@@ -59,6 +71,7 @@ impl SignalInbox {
             has_seen_fatal: false,
             is_terminated: false,
             terminator: None,
+            spare_requests: BTreeSet::new(),
         })
     }
 
@@ -86,11 +99,19 @@ impl SignalInbox {
             if signal == Some(Signal::TERM) {
                 self.terminator.get_or_insert(info.ssi_pid);
             }
+            if signal == Some(SPARE_JOB) {
+                self.spare_requests.insert(info.ssi_pid.cast_signed());
+            }
             signals.extend(signal);
         }
         self.has_seen_fatal |= signals.iter().any(|signal| FATAL.contains(signal));
         self.is_terminated |= signals.contains(&Signal::TERM) || signals.contains(&Signal::INT);
         signals
+    }
+
+    /// Takes the senders of the [`SPARE_JOB`] signals that were received.
+    pub(super) fn take_spare_requests(&mut self) -> BTreeSet<RawPid> {
+        std::mem::take(&mut self.spare_requests)
     }
 
     /// Waits up to `patience` while no command runs.

@@ -47,7 +47,8 @@ pub(super) struct MoveService {
     timeout: Duration,
 }
 
-/// Stop a service, and keep it stopped on all hosts, also after a reboot.
+/// Stop a service, and keep it stopped on all hosts, also after a reboot. If a job of the service under `pickbox once`
+/// runs this command, that job goes on.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "stop")]
 pub(super) struct StopService {
@@ -85,7 +86,7 @@ impl MoveService {
 
 impl StopService {
     pub(super) fn run(&self, shared: &SharedFlags) -> Result<(), CliError> {
-        show(&find(shared, &self.name)?.stop(self.timeout)?, shared)
+        show(&find(shared, &self.name)?.stop_sparing_job(self.timeout)?, shared)
     }
 }
 
@@ -118,6 +119,7 @@ pub(super) fn after(time: Duration) -> Instant {
 impl FoundService {
     /// Stops the service, and waits until all its changes are in the log.
     pub(super) fn stop(&self, timeout: Duration) -> Result<ServiceRecord, CliError> {
+        self.refuse_own_job()?;
         self.require_obedience()?;
         self.order(ServiceAction::Stop)?;
         let is_over =
@@ -151,6 +153,7 @@ impl FoundService {
     /// Moves the service, and waits until it runs on the node.
     pub(super) fn move_to(&self, node: &str, timeout: Duration) -> Result<ServiceRecord, CliError> {
         let until = after(timeout);
+        self.refuse_own_job()?;
         self.require_obedience()?;
         let before = self.require_standby(node)?;
         self.order(ServiceAction::Move(node.to_owned()))?;

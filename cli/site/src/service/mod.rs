@@ -6,6 +6,7 @@ mod dependents;
 mod list;
 mod local;
 mod lookup;
+mod own_job;
 mod remove;
 mod withdraw;
 

@@ -1,4 +1,7 @@
 //! Leaves a job to the writer of the directory in which it starts. On any other host, its changes would be set aside.
+//!
+//! Only the writer runs the job of a service. The writer of a plain directory merely goes first: it is often a host that
+//! deploys a site and has no such job, while the hosts that serve the site back it up.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -62,31 +65,35 @@ impl<'a> WriterDirectory<'a> {
         until: Instant,
     ) -> Result<bool, CliError> {
         loop {
-            let (WriterStatus { writer, directory, .. }, is_mine) = self.look()?;
+            let (WriterStatus { writer, directory, is_service, .. }, is_mine) = self.look()?;
             if is_mine {
                 return Ok(true);
             }
             match node.client.once(key.as_bytes(), Duration::ZERO, 0) {
                 Err(error) if error.has(Code::Taken) => return Ok(false),
-                Err(error) if !error.has(Code::NotFound) => {
-                    return Err(failed(&node.target, error));
-                }
-                _ if clock::now() < until => std::thread::sleep(PAUSE),
-                _ => {
-                    return Err(CliError::Cluster(format!(
-                        "{} was not run: only {writer} may change {directory}, and it has not started the job. Check \
-                         that it has this line too, and that its service runs. If the job only reads, start it in \
-                         another directory.",
-                        shell_word(key)
-                    )));
-                }
+                // The key is free, or a daemon before 0.6.0 cannot tell.
+                Err(error) if error.has(Code::NotFound) || error.has(Code::BadRequest) => {}
+                Err(error) => return Err(failed(&node.target, error)),
+                Ok(_) => {}
+            }
+            if clock::now() < until {
+                std::thread::sleep(PAUSE);
+            } else if is_service {
+                return Err(CliError::Cluster(format!(
+                    "{} was not run: only {writer} may change {directory}, and it has not started the job. Check \
+                     that it has this line too, and that its service runs. If the job only reads, pass --any-host.",
+                    shell_word(key)
+                )));
+            } else {
+                return Ok(true);
             }
         }
     }
 
-    /// Checks that this host, which has the key now, still is the writer. Returns whether it runs a service there.
+    /// Checks that this host, which has the key now, still is the writer of a service. Returns whether that runs.
     pub(super) fn confirm(&self, key: &str) -> Result<bool, CliError> {
         match self.look()? {
+            (status, _) if !status.is_service => Ok(false),
             (status, true) => Ok(status.is_running),
             (WriterStatus { directory, .. }, false) => Err(CliError::Cluster(format!(
                 "This host took the key {}, but then the service in {directory} moved or stopped, so no host runs the \

@@ -95,11 +95,22 @@ impl DataPlace {
         let (Ok(here), Ok(user)) = (process.join("cwd").read_link(), process.metadata()) else {
             return false;
         };
-        let mut names = bind_sources(&here).into_iter().chain([here.clone()]);
-        let Some(inside) = names.find(|it| it.starts_with(&self.path)) else { return false };
+        let Some(inside) = self.inside(&here) else { return false };
         let mut around = inside.ancestors().take_while(|it| it.starts_with(&self.path));
         [0, geteuid().as_raw()].contains(&user.uid())
             || around.any(|it| it.metadata().is_ok_and(|it| it.uid() == user.uid()))
+    }
+
+    /// Whether the working directory of a process is in the directory. `None` if this process may not look.
+    pub(crate) fn has_as_directory(&self, pid: RawPid) -> Option<bool> {
+        let here = std::fs::read_link(format!("/proc/{pid}/cwd")).ok()?;
+        Some(self.inside(&here).is_some())
+    }
+
+    /// The path in the directory of a place that is in it, or in a mount of it.
+    fn inside(&self, place: &Path) -> Option<PathBuf> {
+        let mut names = bind_sources(place).into_iter().chain([place.to_owned()]);
+        names.find(|it| it.starts_with(&self.path))
     }
 
     /// Whether the directory or a part of it was mounted for this process to write to.

@@ -23,7 +23,9 @@ use super::control::TIMEOUT;
 use super::local::node::LocalNode;
 use super::local::note::Note;
 use super::local::{self, units};
+use super::own_job;
 use pickbox_host::steps::Transcript;
+use pickbox_supervisor::CallingJob;
 
 /// Reverse `pickbox service add`. Run it on each host, in any order. The host that runs the service gets the current data
 /// back, and runs it as a plain service. On the other hosts the unit stays disabled. The command is safe to repeat.
@@ -75,6 +77,10 @@ impl RemoveService {
             }
             Some(note) => {
                 subject::set_folder(&note.folder);
+                let job = CallingJob::find(&note.directory, || Some(note.folder.clone()));
+                if job.is_some() && !self.dry_run {
+                    return Err(own_job::refusal(name));
+                }
                 let intent = if self.force { Intent::Force } else { Intent::Remove };
                 Removal::new(note, self.timeout).run(intent, &mut transcript)?;
             }
