@@ -346,11 +346,19 @@ impl From<SnapshotList> for SnapshotsReport {
     }
 }
 
-impl From<SnapshotsReport> for SnapshotList {
-    fn from(SnapshotsReport { mut snapshots, schedule, cuts, pins }: SnapshotsReport) -> Self {
-        for snapshot in snapshots.iter_mut().filter(|it| pins.contains(&it.name)) {
+impl SnapshotsReport {
+    /// The same list, in which the pins have the kind `held`.
+    pub(crate) fn with_held_kind(mut self) -> Self {
+        for snapshot in self.snapshots.iter_mut().filter(|it| self.pins.contains(&it.name)) {
             snapshot.kind = SnapshotKind::Held;
         }
+        self
+    }
+}
+
+impl From<SnapshotsReport> for SnapshotList {
+    fn from(report: SnapshotsReport) -> Self {
+        let SnapshotsReport { snapshots, schedule, cuts, .. } = report.with_held_kind();
         Self { snapshots, schedule, cuts }
     }
 }

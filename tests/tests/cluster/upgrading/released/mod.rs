@@ -86,7 +86,8 @@ impl Sample {
 
     fn json(&self, number: u16, line: &str) -> Value {
         let answer = self.ask(number, line).unwrap();
-        serde_json::from_str(answer.trim_start_matches("OK ")).expect(&answer)
+        let last = answer.lines().last().unwrap_or_default();
+        serde_json::from_str(last.trim_start_matches("OK ")).expect(&answer)
     }
 
     fn folder(&self, number: u16) -> PathBuf {
@@ -386,17 +387,14 @@ fn keeps_records_and_cuts(archive: &str) {
     };
     sample.start_web(2);
     sample.await_that(|| sample.ask(12, "LOCAL STAT live").is_some_and(|it| it.starts_with("OK")));
-    for (line, name) in [("SERVICE LIST local", "services"), ("LOCAL SNAPSHOT LIST", "snapshots")] {
-        let mut answer = sample.json(12, line);
-        // 0.5.0 answered with the kind `held`. Clients of 0.4.0 fail on that, so the field `pins` says it now (`upgrading.md`).
-        let pins = answer.get("pins").filter(|_| manifest[name].get("pins").is_none());
-        let pins = pins.and_then(Value::as_array).cloned().unwrap_or_default();
-        let snapshots = answer.get_mut("snapshots").and_then(Value::as_array_mut);
-        for pinned in snapshots.into_iter().flatten().filter(|it| pins.contains(&it["name"])) {
-            pinned["kind"] = "held".into();
-        }
-        assert!(includes(&answer, &manifest[name]), "{line}: {answer}");
-    }
+    let services = sample.json(12, "SERVICE LIST local");
+    assert!(includes(&services, &manifest["services"]), "{services}");
+    // The two releases answered this line differently. Each gets its own answer in the way that its clients ask.
+    let snapshots = match manifest["snapshots"].get("pins") {
+        Some(_) => sample.json(12, "LOCAL SNAPSHOT LIST"),
+        None => sample.json(12, "SESSION\nLOCAL SNAPSHOT LIST"),
+    };
+    assert!(includes(&snapshots, &manifest["snapshots"]), "{snapshots}");
     assert!(!has_files("ten/web3/live", "last_cut"));
     sample.start_web(3);
     sample.await_that(|| {
