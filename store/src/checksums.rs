@@ -2,7 +2,9 @@
 //!
 //! It stands between a client and the engine. An answer with such a version waits while another thread reads the version,
 //! like any client. Requests that name the SHA-256 are then translated back. Lists of versions are passed on as they are,
-//! and show no SHA-256 for a tree.
+//! and show no SHA-256 for a tree. Only a search for a SHA-256 looks further (`finding`).
+
+mod finding;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -148,16 +150,25 @@ impl Checksums {
         if let Query::File(FileQuery::Past(PastQuery::WithTrees(inner))) = query {
             return Request { query: Query::File(FileQuery::Past(*inner)), freshness, reply };
         }
-        self.name_trees(&mut query);
         let checksums = self.clone();
+        if let Query::Find(sum) = query {
+            let reply = move |answer| match answer {
+                Answer::Versions(lines) => {
+                    checksums
+                        .answer_later(reply, move |it| it.find(sum, lines).map(Answer::Versions));
+                }
+                refusal => reply(refusal),
+            };
+            return Request { query, freshness, reply: Box::new(reply) };
+        }
+        self.name_trees(&mut query);
         Request { query, freshness, reply: Box::new(move |answer| checksums.answer(answer, reply)) }
     }
 
     fn name_trees(&self, query: &mut Query) {
         let known = self.known();
         match query {
-            Query::Find(content)
-            | Query::File(FileQuery::Past(
+            Query::File(FileQuery::Past(
                 PastQuery::Content { content, .. } | PastQuery::IsForgotten(content),
             )) => {
                 known.trees.translate(content);
@@ -186,6 +197,15 @@ impl Checksums {
         if self.name_sums(&mut answer) {
             return reply(answer);
         }
+        self.answer_later(reply, |it| it.complete(answer));
+    }
+
+    /// Replies with the result of `work`, which runs on a thread of its own.
+    fn answer_later(
+        self,
+        reply: Box<dyn FnOnce(Answer) + Send>,
+        work: impl FnOnce(&Self) -> Result<Answer, Box<Answer>> + Send + 'static,
+    ) {
         {
             let mut known = self.known();
             if known.waiting >= WAITING_MAX {
@@ -195,7 +215,7 @@ impl Checksums {
             known.waiting += 1;
         }
         drop(Background::start(move || {
-            let answer = self.complete(answer).unwrap_or_else(|refusal| *refusal);
+            let answer = work(&self).unwrap_or_else(|refusal| *refusal);
             self.known().waiting -= 1;
             reply(answer);
         }));
@@ -246,19 +266,20 @@ impl Checksums {
         }
     }
 
+    /// Asks the engine for what this host knows, and waits for the answer.
+    fn ask(&self, query: Query) -> Answer {
+        let (sender, answer) = bounded(1);
+        let reply = Box::new(move |answer| drop(sender.try_send(answer)));
+        let request = Request { query, freshness: Freshness::Local, reply };
+        drop(self.engine.send_timeout(request, PIECE_WAIT));
+        answer.recv_timeout(PIECE_WAIT).unwrap_or(Answer::Busy)
+    }
+
     fn read(&self, content: ContentId, size: u64) -> Result<(), Box<Answer>> {
         let (mut hasher, mut check, mut offset) = (Hasher::default(), Hasher::like(content), 0);
         while offset < size {
-            let (sender, answer) = bounded(1);
             let query = Query::File(FileQuery::Past(PastQuery::Content { content, size, offset }));
-            let reply = Box::new(move |answer| drop(sender.try_send(answer)));
-            drop(
-                self.engine.send_timeout(
-                    Request { query, freshness: Freshness::Local, reply },
-                    PIECE_WAIT,
-                ),
-            );
-            match answer.recv_timeout(PIECE_WAIT).unwrap_or(Answer::Busy) {
+            match self.ask(query) {
                 Answer::File(FileAnswer::Bytes(data)) | Answer::Piece(Piece { data, .. })
                     if !data.is_empty() =>
                 {

@@ -3,19 +3,15 @@
 use argh::{ArgsInfo, FromArgs};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use pickbox_admin::Code;
-use pickbox_admin::client::Target;
 use pickbox_admin::path_text::last_argument;
-use pickbox_client::ask::{Output, ask_ok, freshness, parse, read_prefix};
+use pickbox_client::ask::{Output, freshness, parse, read_prefix};
 use pickbox_client::{Access, Session, SharedFlags, mounted_file};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::show;
 use pickbox_store::contents::hasher::Hasher;
 use pickbox_store::files::Index;
-use serde::Deserialize;
 
-/// How often a piece is requested while its content is being fetched: ten minutes in all.
-const PIECE_TRIES: u32 = 20;
+use crate::shared::history::pieces::{VersionPiece, ask_patiently};
 
 /// Print an earlier version of a file. The output is complete only if the exit code is 0. With --json, it prints the
 /// file in pieces, one on each line, with the fields size, sha256, offset and data (base64).
@@ -33,15 +29,6 @@ pub(crate) struct CatArguments {
     /// use this host's own state, which may be out of date; works even if most hosts are offline
     #[argh(switch)]
     local: bool,
-}
-
-/// A part of a version, as the daemon sends it.
-#[derive(Deserialize)]
-struct VersionPiece {
-    size: u64,
-    sha256: Option<String>,
-    offset: u64,
-    data: String,
 }
 
 pub(crate) fn cat(arguments: &CatArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
@@ -69,7 +56,7 @@ pub(crate) fn cat(arguments: &CatArguments, shared: &SharedFlags) -> Result<Exit
     let mut offset: u64 = 0;
     let mut hasher = Hasher::default();
     loop {
-        let answer = ask_for_piece(target, &format!("{prefix}CAT {meaning}+{offset} {version}"))?;
+        let answer = ask_patiently(target, &format!("{prefix}CAT {meaning}+{offset} {version}"))?;
         let piece: VersionPiece = parse(&answer)?;
         let data =
             STANDARD.decode(&piece.data).map_err(|error| CliError::Answer(error.to_string()))?;
@@ -95,20 +82,6 @@ pub(crate) fn cat(arguments: &CatArguments, shared: &SharedFlags) -> Result<Exit
             )));
         }
     }
-}
-
-/// Asks for a piece. It may have to wait until its content is fetched from another node, which goes on after a
-/// request has timed out.
-fn ask_for_piece(target: &Target, line: &str) -> Result<String, CliError> {
-    let mut answer = ask_ok(target, line);
-    for _ in 1..PIECE_TRIES {
-        match &answer {
-            Err(CliError::Refused { code: Code::Unknown, .. }) => {}
-            _ => break,
-        }
-        answer = ask_ok(target, line);
-    }
-    answer
 }
 
 /// Verifies a whole version: only at its end is it known whether the output was right.

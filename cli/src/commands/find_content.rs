@@ -3,14 +3,16 @@
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::node::VersionReport;
 use pickbox_admin::path_text::last_argument;
-use pickbox_client::ask::{Output, ask_ok, freshness, parse, read_prefix};
+use pickbox_client::ask::{Output, freshness, parse, read_prefix};
 use pickbox_client::{Session, SharedFlags};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{show, show_json, table};
 
+use crate::shared::history::pieces::ask_patiently;
 use crate::shared::history::versions::{VERSION_HEAD, say_older, shown_times, version_row};
 
-/// Find the files and versions that have a given SHA-256.
+/// Find the files and versions that have a given SHA-256. It reads the files of services that travel as patches,
+/// and finds their older versions only after `pickbox log --sha256` has shown them.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "find-content")]
 pub(crate) struct FindArguments {
@@ -29,7 +31,7 @@ pub(crate) fn find(arguments: &FindArguments, shared: &SharedFlags) -> Result<Ex
         read_prefix(freshness(arguments.local)),
         last_argument(&arguments.sha256)
     );
-    let answer = ask_ok(Session::open(shared, &[])?.target(), &line)?;
+    let answer = ask_patiently(Session::open(shared, &[])?.target(), &line)?;
     show_versions(&parse::<Vec<VersionReport>>(&answer)?, shared.output())
 }
 

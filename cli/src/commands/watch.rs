@@ -13,6 +13,7 @@ use pickbox_raft::clock;
 use pickbox_store::files::Index;
 
 use crate::shared::file_requests::show_json;
+use crate::shared::history::pieces::sha256_of;
 
 /// Print changes as they happen. The command runs until you stop it, and reconnects if the daemon restarts. With
 /// --json it prints a line for each change, and a line with "upto" once all changes up to that index are printed.
@@ -26,6 +27,10 @@ pub(crate) struct WatchArguments {
     /// start with the changes after this index, such as the last "upto" that was printed (default: start now)
     #[argh(option, arg_name = "index")]
     from: Option<u64>,
+
+    /// with --json, give the SHA-256 of versions that have travelled as patches too, although each is read whole for that
+    #[argh(switch)]
+    sha256: bool,
 }
 
 pub(crate) fn watch(arguments: &WatchArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
@@ -51,7 +56,14 @@ pub(crate) fn watch(arguments: &WatchArguments, shared: &SharedFlags) -> Result<
             show(lines.collect::<String>().as_bytes())?;
             continue;
         }
-        for change in changes {
+        for mut change in changes {
+            if arguments.sha256
+                && let Some(entry) = &mut change.entry
+                && entry.kind == "file"
+                && entry.sha256.is_none()
+            {
+                entry.sha256 = sha256_of(&target, &format!("{}@{}", change.path, change.index))?;
+            }
             show_json(&WatchLine::Change(Box::new(change)))?;
         }
         if let Some(upto) = watch.upto() {

@@ -31,6 +31,7 @@ use pickbox_trees::NotedChange;
 use self::directory_log::{directory_log, lost_versions};
 use self::exact::ChangeSearch;
 use self::line::LogLine;
+use crate::shared::history::pieces::sha256_of;
 use crate::shared::history::times::Times;
 use crate::shared::history::versions::{VERSION_HEAD, say_older, shown_times, version_row};
 
@@ -63,6 +64,11 @@ pub(crate) struct LogArguments {
     /// use this host's own state, which may be out of date; works even if most hosts are offline
     #[argh(switch)]
     local: bool,
+
+    /// show the SHA-256 of all versions that have travelled as patches, although each is read whole for that; without
+    /// it, --json has that of the current ones
+    #[argh(switch)]
+    sha256: bool,
 }
 
 /// One end of the listed period.
@@ -138,7 +144,16 @@ pub(crate) fn log(arguments: &LogArguments, shared: &SharedFlags) -> Result<Exit
     let [since, until] = [&arguments.since, &arguments.until]
         .map(|at| at.as_ref().map(|at| PeriodEnd::of(&mut node, at, freshness)).transpose());
     let filter = LogFilter { node: arguments.node.as_deref(), since: since?, until: until? };
-    let lines = read(&mut node, &path, &filter, freshness)?;
+    let mut lines = read(&mut node, &path, &filter, freshness)?;
+    for LogLine { version, .. } in &mut lines {
+        let is_patched =
+            version.kind == "file" && version.size.is_some() && version.sha256.is_none();
+        let is_wanted = arguments.sha256 || shared.json && version.state == VersionState::Current;
+        if is_patched && is_wanted {
+            let name = format!("{}@{}", version.path, version.index);
+            version.sha256 = sha256_of(session.target(), &name)?;
+        }
+    }
     if node.is_behind()? {
         say("pickbox: the disk of this host is full, so the list lacks the newest changes.");
     }

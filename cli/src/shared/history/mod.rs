@@ -2,6 +2,7 @@
 
 pub(crate) mod difference;
 pub(crate) mod look;
+pub(crate) mod pieces;
 mod rights;
 pub(crate) mod times;
 pub(crate) mod tree;

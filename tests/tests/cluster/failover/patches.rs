@@ -144,6 +144,32 @@ fn released_requests_and_mirrors_get_the_sha256_of_the_file() {
 
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
+fn the_current_version_has_its_sha256_and_the_others_have_it_on_request() {
+    let mut site = Site::start(&[]);
+    let from = site.moment().trim_start_matches('@').to_owned();
+    let [older, current] = [site.change(), site.change()].map(|it| ContentId::of(&it).to_string());
+    let cluster = &site.cluster;
+    // Each node has to compute the sums for itself.
+    cluster.assert_prints(0, &["find-content", &current], 0, &[TABLE, &current]);
+    cluster.assert_prints(0, &["find-content", &older], 1, &[]);
+    let log = cluster.pickbox(1, &["log", "--json", "app"]).0;
+    assert!(log.contains(&current) && !log.contains(&older), "{log}");
+    cluster.assert_prints(1, &["log", "--json", "--sha256", TABLE], 0, &[&current, &older]);
+    cluster.assert_prints(1, &["find-content", &older], 0, &[TABLE]);
+
+    let watch = format!(r#"exec "$P" watch $A --json --sha256 --from {from} {TABLE} >watched"#);
+    let mut watch = start(cluster, 0, &watch);
+    cluster.await_that("both sums", |it| {
+        let watched = fs::read_to_string(it.root().join("watched")).unwrap_or_default();
+        watched.contains(&older) && watched.contains(&current)
+    });
+    watch.kill().unwrap();
+    watch.wait().unwrap();
+    site.end();
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
 fn a_scrub_repairs_a_patch_and_a_patched_file_from_another_host() {
     let mut site = Site::start(&[]);
     let (table, moment) = (site.change(), site.moment());
