@@ -84,6 +84,7 @@ impl Engine {
     /// Does a bounded share of each job that no edit waits for.
     fn work_in_background(&mut self) -> Result<(), Fatal> {
         self.owners_pass()?;
+        self.rpm_names_pass()?;
         self.tick()?;
         // The tick places files too.
         self.bring_ignored_home()?;

@@ -26,8 +26,8 @@ use crate::why::{
 };
 
 /// Why a work file is not replicated.
-const WORK_FILE: &str =
-    "it is a work file of dpkg or rpm. A line such as !*.dpkg-new in .pickboxignore replicates it";
+const WORK_FILE: &str = "it is a work file of dpkg or rpm. A line such as !*.dpkg-new in .pickboxignore replicates it. A name of rpm is \
+     replicated anyway once it has lasted for a minute";
 
 impl Engine {
     /// Accepts a request for a report about a path.

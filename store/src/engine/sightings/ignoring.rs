@@ -32,6 +32,8 @@
 //!   ignore file that cannot be decoded.
 //! - `following` and `homecoming` decide what a directory gets from the one that it replaces (`copies`, `trails`).
 //! - `leftovers` removes the files that may go with their directory.
+//!
+//! `work_names` has the built-in rule for the work files of package managers.
 
 mod changes;
 mod copies;
@@ -52,12 +54,14 @@ mod paths;
 mod pin_upkeep;
 mod pins;
 mod review;
+mod rpm_names;
 mod rule_deletions;
 mod rule_files;
 mod trails;
 mod undecodable;
 mod unreleased;
 mod untracking;
+mod work_names;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -68,6 +72,7 @@ use self::last_versions::LastVersions;
 pub(in crate::engine) use self::lost_pins::Lost;
 use self::lost_pins::PinLoss;
 use self::pins::{PinnedPaths, Pins};
+use self::rpm_names::RpmNames;
 use self::trails::{Arrivals, Trails};
 use self::untracking::Untracking;
 use crate::content_id::ContentId;
@@ -107,6 +112,8 @@ pub(in crate::engine) struct IgnoreRules {
     edited: BTreeMap<LocalId, Arc<Rules>>,
     /// Directories that the log has deleted and that are kept for the ignored files in them.
     pub(in crate::engine) kept: BTreeSet<LocalId>,
+    /// The names that are ignored only for as long as they may be work files of rpm.
+    rpm_names: RpmNames,
     /// Dormant rows whose files are gone. No walk finds them when their rule goes.
     dormant_gone: BTreeSet<LocalId>,
     /// Whether the folder has been walked since the last rules became known.

@@ -60,3 +60,31 @@ fn a_deleted_directory_stays_only_as_long_as_its_work_files() {
     fleet.converge();
     assert!(names(&fleet, 1).is_empty());
 }
+
+#[test]
+fn a_name_of_rpm_is_sent_once_it_has_outlasted_any_installation() {
+    let mut fleet = Fleet::of(2, NEWEST);
+    fs::create_dir(fleet.hosts[0].path("d")).unwrap();
+    fleet.converge();
+    fs::create_dir(fleet.hosts[0].path("sales;20270104")).unwrap();
+    for path in ["d/report;20270104", "sales;20270104/g", "a;6779a1f0", "f.dpkg-new"] {
+        fleet.hosts[0].write(path, "new");
+    }
+    fleet.converge();
+    fs::rename(fleet.hosts[0].path("d"), fleet.hosts[0].path("e")).unwrap();
+    fleet.pass(0, 20_000);
+    share(&mut fleet, 0, "b;6779a1f0", "the installation goes on");
+    assert_eq!(names(&fleet, 1), ["e"]);
+
+    fleet.pass(0, 35_000);
+    fleet.settle();
+    let lasting = ["e", "e/report;20270104", "sales;20270104", "sales;20270104/g"];
+    assert_eq!(names(&fleet, 1), lasting);
+
+    fs::rename(fleet.hosts[0].path("a;6779a1f0"), fleet.hosts[0].path("a")).unwrap();
+    fs::remove_file(fleet.hosts[0].path("b;6779a1f0")).unwrap();
+    fleet.pass(0, 60_000);
+    share(&mut fleet, 1, "e/report;20270104", "changed");
+    assert_eq!(names(&fleet, 1), [&["a"], &lasting[..]].concat());
+    assert_eq!(fleet.hosts[0].read("e/report;20270104"), "changed");
+}

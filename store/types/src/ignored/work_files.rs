@@ -6,15 +6,22 @@ use crate::name::RelPath;
 /// The digits of the transaction that rpm appends to a name, after a semicolon.
 const RPM_DIGITS: usize = 8;
 
+/// Those digits. All work files of one installation have the same ones.
+pub type RpmDigits = [u8; RPM_DIGITS];
+
+/// The digits at the end of a name or path, if it ends as the work files of rpm do.
+#[must_use]
+pub fn rpm_digits(path: &[u8]) -> Option<RpmDigits> {
+    let name = path.rsplit(|byte| *byte == b'/').next()?;
+    let (rest, digits) = name.split_last_chunk()?;
+    let is_hex = digits.iter().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'));
+    (rest.len() > 1 && rest.ends_with(b";") && is_hex).then_some(*digits)
+}
+
 /// Whether dpkg or rpm gives a file this name while it unpacks a package.
 #[must_use]
 pub fn is_work_name(name: &[u8]) -> bool {
-    let is_of_rpm = name.split_last_chunk::<RPM_DIGITS>().is_some_and(|(rest, digits)| {
-        rest.len() > 1
-            && rest.ends_with(b";")
-            && digits.iter().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'))
-    });
-    is_of_rpm || name.ends_with(b".dpkg-new") || name.ends_with(b".dpkg-tmp")
+    rpm_digits(name).is_some() || name.ends_with(b".dpkg-new") || name.ends_with(b".dpkg-tmp")
 }
 
 /// The paths at or above `path` that end in such a name, the shortest first.

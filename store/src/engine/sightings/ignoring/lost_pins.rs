@@ -19,6 +19,7 @@ use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::state::Engine;
 use crate::folder::{Dir, Found, Kind, Stat};
 use crate::history_rows::HistoryFilter;
+use crate::ignored::work_files::rpm_digits;
 use crate::ignored::{IGNORE_FILE, Ignored, Rules, is_ignore_file, is_own};
 use crate::name::{Name, RelPath};
 use crate::past::ChangeNote;
@@ -135,7 +136,8 @@ impl Engine {
         let is_directory = kind == Kind::Directory;
         if !self.protects_ignored()
             || is_own(path)
-            || self.is_work_file(path, is_directory)?
+            // A name of rpm is ignored only for a while, so it may have needed a pin.
+            || rpm_digits(name.as_bytes()).is_none() && self.is_work_file(path, is_directory)?
             || self.sightings.ignoring.here.certainly_by(path, is_directory).is_some()
             // This host's changes there are set aside, and never sent.
             || self.writers.fence_at(path, Reach::Entry).is_some()

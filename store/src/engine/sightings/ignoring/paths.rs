@@ -6,7 +6,6 @@ use std::sync::Arc;
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::{Outgoing, WatchRequest};
 use crate::engine::state::Engine;
-use crate::ignored::work_files::work_paths;
 use crate::ignored::{BadLine, IGNORE_FILE, IGNORE_FILES_MAX, Ignored, RuleRef};
 use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed};
@@ -37,28 +36,14 @@ impl Engine {
             self.refresh_rules()?;
             rule = self.sightings.ignoring.pinned.here.by(path, is_dir);
         }
-        if rule.is_none() && self.is_work_file(path, is_dir)? {
+        if rule.is_none()
+            && let Some(work_file) = self.work_file_at_or_above(path, is_dir)?
+        {
+            // The watcher, a walk and the cut of a service all ask here, so no such file is missed.
+            self.note_work_file(work_file)?;
             rule = Some(RuleRef::of_work_files());
         }
         Ok(rule)
-    }
-
-    /// Whether a path is a work file of a package manager, or lies below one. Those that are replicated already stay so.
-    pub(in crate::engine) fn is_work_file(
-        &self,
-        path: &RelPath,
-        is_dir: bool,
-    ) -> Result<bool, Fatal> {
-        for work in work_paths(path) {
-            let is_included = self.sightings.ignoring.here.includes(&work, is_dir || work != *path);
-            if !is_included
-                && self.resolve_local(&work)?.is_none()
-                && self.index.resolve(&work)?.is_none()
-            {
-                return Ok(true);
-            }
-        }
-        Ok(false)
     }
 
     pub(super) fn send_rules_to_watcher(&mut self) {

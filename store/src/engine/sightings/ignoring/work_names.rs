@@ -1,0 +1,91 @@
+//! The built-in rule for the work files of package managers, and its end for [names that last](super::rpm_names).
+
+use super::rpm_names::Candidate;
+use crate::engine::fatal::Fatal;
+use crate::engine::ports::WatchRequest;
+use crate::engine::state::Engine;
+use crate::folder::{Found, Kind};
+use crate::ignored::work_files::{rpm_digits, work_paths};
+use crate::name::RelPath;
+
+impl Engine {
+    /// Whether a path is a work file of a package manager, or lies below one. Those that are replicated already stay so.
+    pub(in crate::engine) fn is_work_file(
+        &self,
+        path: &RelPath,
+        is_dir: bool,
+    ) -> Result<bool, Fatal> {
+        Ok(self.work_file_at_or_above(path, is_dir)?.is_some())
+    }
+
+    /// The topmost work file at or above a path.
+    pub(super) fn work_file_at_or_above(
+        &self,
+        path: &RelPath,
+        is_dir: bool,
+    ) -> Result<Option<RelPath>, Fatal> {
+        let ignoring = &self.sightings.ignoring;
+        for work in work_paths(path) {
+            let is_included = ignoring.here.includes(&work, is_dir || work != *path);
+            if !is_included
+                && !ignoring.rpm_names.has_outlasted(&work)
+                && self.resolve_local(&work)?.is_none()
+                && self.index.resolve(&work)?.is_none()
+            {
+                return Ok(Some(work));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Begins the wait for a work file, if it has a name of rpm.
+    pub(super) fn note_work_file(&mut self, path: RelPath) -> Result<(), Fatal> {
+        if rpm_digits(path.as_bytes()).is_none()
+            || self.sightings.ignoring.rpm_names.is_waiting(&path)
+        {
+            return Ok(());
+        }
+        let Found::Present(stat) = self.disk.folder.look(&path) else { return Ok(()) };
+        let parent = path.split().map_or(Ok(None), |(above, _)| self.resolve_local(&above))?;
+        let candidate = Candidate { since_ms: self.clock.now_ms, ino: stat.ino, parent };
+        self.sightings.ignoring.rpm_names.wait_for(path, candidate);
+        Ok(())
+    }
+
+    /// Has the files examined whose names have outlasted any installation.
+    pub(in crate::engine) fn rpm_names_pass(&mut self) -> Result<(), Fatal> {
+        let now_ms = self.clock.now_ms;
+        if !self.sightings.ignoring.rpm_names.begin_review(now_ms) {
+            return Ok(());
+        }
+        for path in self.sightings.ignoring.rpm_names.take_outlasted() {
+            // From its row on, it is replicated like any file.
+            if self.resolve_local(&path)?.is_none() && self.disk.folder.look(&path).may_exist() {
+                self.sightings.ignoring.rpm_names.note_outlasted(path);
+            }
+        }
+        for (path, candidate) in self.sightings.ignoring.rpm_names.take_due(now_ms) {
+            self.end_wait(path, candidate)?;
+        }
+        Ok(())
+    }
+
+    fn end_wait(&mut self, noted: RelPath, candidate: Candidate) -> Result<(), Fatal> {
+        let above = candidate.parent.map_or(Ok(None), |id| self.path_of_row(id))?;
+        let path = above.zip(noted.split()).map_or(noted, |(above, (_, name))| above.join(&name));
+        match self.disk.folder.look(&path) {
+            // rpm has renamed it.
+            Found::Absent => {}
+            Found::Unknown(_) => self.sightings.ignoring.rpm_names.wait_for(path, candidate),
+            Found::Present(stat) if stat.ino != candidate.ino => self.note_work_file(path)?,
+            Found::Present(stat) => {
+                self.sightings.ignoring.rpm_names.note_outlasted(path.clone());
+                self.ask_watch(WatchRequest::Examine(path.clone()));
+                if stat.kind == Kind::Directory {
+                    self.ask_watch(WatchRequest::Rescan(path));
+                }
+            }
+        }
+        Ok(())
+    }
+}
