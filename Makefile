@@ -1,4 +1,4 @@
-# All development commands. `make` lists them.
+# All development commands. `make` lists the usual ones, and `make help-all` the rest too.
 # They need cargo (rustup takes the toolchain of rust-toolchain.toml), a C compiler and coreutils;
 # `make setup` installs the rest.
 SHELL := bash
@@ -62,12 +62,17 @@ BENCH = $(if $(AGAINST),FORMER=$$(scripts/build-release $(AGAINST)) && export FO
   PICKBOXD=$(abspath $(BIN)/pickboxd) PICKBOX=$(abspath $(BIN)/pickbox) cargo run $(OPTIMISED) -p pickbox-tests --bin bench --
 
 ##@ Getting started
-.PHONY: help demo demo-programs stop build install setup clean
+.PHONY: help help-all demo demo-programs stop build install setup clean
 
 # `##@` begins a group, and `##` describes a target.
-help: ## show this list
+USUAL = help-all demo stop build install setup clean pre-commit ci release-check fmt test test-cluster bench deb
+
+help: ## show the usual targets
+	@awk -F ':.*## ' -v usual=' $(USUAL) ' '/^[a-z0-9-]+:.*## / && index(usual, " " $$1 " ") { printf "  %-15s %s\n", $$1, $$2 }' Makefile
+
+help-all: ## show all targets: simulators, long runs, system tests, benchmarks and packages
 	@awk -F ':.*## ' '/^##@ / { print gap substr($$0, 5); gap = "\n" } \
-	  /^[a-z0-9-]+:.*## / { printf "  %-22s %s\n", $$1, $$2 }' Makefile
+	  /^[a-z0-9-]+:.*## / { printf "  %-23s %s\n", $$1, $$2 }' Makefile
 
 demo: demo-programs ## start three nodes in ./data and show files replicating between them
 	$(BIN)/pickbox script demo-3-nodes -n $(N)
@@ -99,21 +104,24 @@ clean: ## remove what was built; `pickbox cluster clean` removes the data of the
 	rm -f bin/pickbox bin/pickboxd
 
 ##@ Combined checks
-.PHONY: pre-commit check verify-all ci
+.PHONY: pre-commit ci release-check check verify-all
 
-pre-commit: ## the quick part of `check`, which the git hook runs: formatting, `lint` and the rules for the sources
+pre-commit: ## check before a commit, as the git hook does: formatting, lints and the rules for the sources
 	cargo fmt --all --check
 	$(MAKE) lint
 	cargo test -q -p pickbox-tests --test house
 
-check: lint doc test sim ## must pass before a commit: all of `pre-commit`, plus `doc`, `test`, `sim` and the Raft checklist
+ci: ## check before a push: `pre-commit`, `test`, the demo, and real daemons under faults; needs root, and under an hour
+	.ci/run
+
+release-check: ## check before a release: `ci` and every other test, resumably (SHORT=1 for three hours, T=STEP); needs root, and a day
+	scripts/release-check $(if $(SHORT),--short) $(T)
+
+check: lint doc test sim ## a check without root or daemons: formatting, `lint`, `doc`, `test`, `sim` and the Raft checklist
 	cargo fmt --all --check
 	scripts/checklist --check
 
 verify-all: check check-unused security test-cluster ## `check`, plus `check-unused`, `security` and `test-cluster`; needs the network, but not root
-
-ci: ## what each push runs: `check` without `sim`, plus `deny`, `demo` and short forms of `test-cluster`, `linearize`, `hammer`, `test-applications` and `test-upgrade`; needs root
-	.ci/run
 
 ##@ Formatting, lints and dependencies
 .PHONY: fmt lint lint-fix deny check-unused security security-install
@@ -175,8 +183,8 @@ fuzz: ## fuzz every parser of outside input (FUZZ_SECONDS=30), with cargo-fuzz i
 crash: ## test the write-ahead log under power cuts and kills (CUTS=30 FS="ext4 xfs"); needs root
 	cargo test -p pickbox-tests --test powercut -- --ignored --nocapture --test-threads=1
 
-planted: ## put known bugs into a copy, one at a time, and check that the tests find each
-	tests/planted/run
+planted: ## put known bugs into a copy, one at a time, and check that the tests find each (T="NAME...")
+	tests/planted/run $(T)
 
 ##@ Tests with real daemons
 .PHONY: test-cluster test-fsx test-mounts test-names test-snapshot test-nginx test-releases test-upgrade test-former
@@ -200,8 +208,8 @@ test-names: $(BUILT) ## root: stop three hosts with names, permute their address
 	$(TESTED) HOSTS=netns ROUNDS=$(or $(ROUNDS),20) \
 	  $(CLUSTER_TESTS) --nocapture names::a_cluster_with_names
 
-test-snapshot: ## root: a snapshot survives changes of ten times the size of a disk, and the loss of any node
-	DISKS=10 $(MAKE) test-cluster T=a_snapshot_survives_whole_disks
+test-snapshot: ## root: a snapshot survives changes of ten times the size of a disk, and the loss of any node (DISKS=10)
+	DISKS=$(or $(DISKS),10) $(MAKE) test-cluster T=a_snapshot_survives_whole_disks
 
 test-nginx: $(BUILT) ## change the configuration of nginx on three hosts under requests, while runners and daemons are killed (CHANGES=500 SEED=1)
 	$(TESTED) CHANGES=$(CHANGES) SEED=$(or $(SEED),1) \
@@ -216,7 +224,7 @@ test-upgrade: $(BUILT) ## upgrade a cluster of each release node by node, and go
 	  NEXT=$(if $(filter 1,$(NEXT_LEVEL)),$$(scripts/build-next)); export FORMER NEXT; \
 	  $(TESTED) RUNS=$(RUNS) SEED=$(or $(SEED),1) NODES=$(or $(NODES),$(N)) cargo run -q -p pickbox-tests --bin upgrade
 
-test-former: $(BUILT) ## run the cluster tests of the latest release (or FROM=COMMIT), unchanged, against these programs (T=part-of-a-name HOSTS=netns)
+test-former: $(BUILT) ## run the cluster tests of the latest release (or FROM=COMMIT), whole, against these programs (T=part-of-a-name HOSTS=netns)
 	$(TESTED) NODES=3 HOSTS=$(HOSTS) scripts/test-former $(lastword $(FROM)) --test-threads=$(JOBS) $(T)
 
 ##@ Long runs with real daemons

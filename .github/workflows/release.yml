@@ -12,7 +12,7 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 150
+    timeout-minutes: 240
     steps:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
         with:
@@ -43,12 +43,9 @@ jobs:
       - name: test what is shipped
         run: |
           as_root() { sudo env "PATH=$PATH" "HOME=$HOME" "PROGRAMS=$PROGRAMS" "PACKAGE=$PACKAGE" "$@"; }
-          as_root scripts/no-skips make test-cluster HOSTS=netns
-          as_root make test-upgrade
-          as_root make linearize
-          as_root make hammer MINUTES=2
+          as_root scripts/release-check shipped upgrade
           if as_root tests/system/support/can-boot target/package; then
-            as_root make test-hosts test-rpm
+            as_root scripts/release-check package rpm
           fi
       - name: publish
         env:

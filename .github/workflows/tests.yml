@@ -1,4 +1,4 @@
-# Runs the same script as make ci does, and what needs the network or more time.
+# Runs the job `push` of tests/release-steps.txt: the check before a push, and what needs the network.
 name: tests
 on:
   push:
@@ -20,6 +20,4 @@ jobs:
       # Some tests run programs as other users, who must get to them.
       - run: chmod a+x "$HOME"
       # Root has networks and disks for the tests; cargo is the runner's.
-      - run: sudo env "PATH=$PATH" "HOME=$HOME" .ci/run
-      - run: sudo env "PATH=$PATH" "HOME=$HOME" ADVISORIES=required make check-unused security
-      - run: sudo env "PATH=$PATH" "HOME=$HOME" make test-cluster N=7
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" scripts/release-check push
