@@ -41,7 +41,7 @@ impl FoundService {
     /// Fails if this process belongs to a job of the service.
     pub(super) fn refuse_own_job(&self) -> Result<(), CliError> {
         match self.calling_job() {
-            Some(_) => Err(refusal(self.record.label())),
+            Some(_) => Err(refusal(&self.record.label())),
             None => Ok(()),
         }
     }
@@ -52,7 +52,7 @@ impl FoundService {
             return self.stop(timeout);
         };
         if !job.spare() {
-            return Err(refusal(self.record.label()));
+            return Err(refusal(&self.record.label()));
         }
         let stopped = self.stop(timeout);
         let now = stopped.as_ref().ok().cloned().or_else(|| self.read().ok());
