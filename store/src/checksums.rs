@@ -152,12 +152,16 @@ impl Checksums {
         }
         let checksums = self.clone();
         if let Query::Find(sum) = query {
-            let reply = move |answer| match answer {
-                Answer::Versions(lines) => {
-                    checksums
-                        .answer_later(reply, move |it| it.find(sum, lines).map(Answer::Versions));
-                }
-                refusal => reply(refusal),
+            let reply = move |answer| {
+                let lines = match answer {
+                    Answer::Versions(lines) => lines,
+                    Answer::NotFound => Vec::new(),
+                    refusal => return reply(refusal),
+                };
+                checksums.answer_later(reply, move |it| {
+                    let all = it.find(sum, lines)?;
+                    Ok(if all.is_empty() { Answer::NotFound } else { Answer::Versions(all) })
+                });
             };
             return Request { query, freshness, reply: Box::new(reply) };
         }

@@ -24,7 +24,7 @@ impl Checksums {
             }
             match self.read(content, size) {
                 // A cut has replaced that version meanwhile, and no host has it any more.
-                Err(refusal) if matches!(*refusal, Answer::Unavailable(_)) => {}
+                Err(refusal) if matches!(*refusal, Answer::Unavailable(_) | Answer::NotFound) => {}
                 other => other?,
             }
         }
@@ -34,6 +34,7 @@ impl Checksums {
         }
         let patched = match self.ask(Query::Find(tree)) {
             Answer::Versions(patched) => patched,
+            Answer::NotFound => Vec::new(),
             other => return Err(Box::new(other)),
         };
         lines.extend(patched.into_iter().map(|line| VersionLine { content: Some(sum), ..line }));

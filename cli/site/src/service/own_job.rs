@@ -67,8 +67,9 @@ impl FoundService {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_store::cuts::CutMode;
     use pickbox_store::files::Index;
-    use pickbox_store::services::{CutMode, Turn, TurnPhase};
+    use pickbox_store::services::{Turn, TurnPhase};
 
     use super::*;
 

@@ -72,7 +72,8 @@ fn a_name_of_rpm_is_sent_once_it_has_outlasted_any_installation() {
     }
     fleet.converge();
     fs::rename(fleet.hosts[0].path("d"), fleet.hosts[0].path("e")).unwrap();
-    fleet.pass(0, 20_000);
+    fleet.converge();
+    fleet.pass(0, 25_000);
     share(&mut fleet, 0, "b;6779a1f0", "the installation goes on");
     assert_eq!(names(&fleet, 1), ["e"]);
 

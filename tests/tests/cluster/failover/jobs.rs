@@ -67,10 +67,7 @@ fn a_job_may_stop_its_service_but_not_move_it_and_still_ends_with_a_lost_lock() 
     cluster.kill(1);
     cluster.kill(2);
     finish(backup, 143, "");
-    cluster.restart(1);
-    cluster.restart(2);
-    await_service(&cluster, "node1", &[]);
-    stop(writer);
+    finish(writer, 1, "its lock could not be renewed");
 }
 
 #[test]
