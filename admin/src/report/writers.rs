@@ -115,6 +115,9 @@ fn details(status: &WriterStatus) -> String {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_types::alarm::Alarm;
+    use pickbox_types::services::ServiceRecord;
+
     use super::*;
     use crate::report::status::tests::healthy;
 
@@ -140,5 +143,42 @@ mod tests {
         assert_eq!(problems("node1", Some(true), &["node3"]), ["no-standby,directory=app"]);
         assert_eq!(problems("node1", Some(false), &["node2"]), ["service-down,directory=app"]);
         assert_eq!(problems("gone", None, &[]), ["writer-missing,directory=app"]);
+    }
+
+    /// A healthy cluster in which node1 runs a service, and node2 stands by.
+    fn with_service() -> StatusReport {
+        let service = WriterStatus {
+            directory: "app".to_owned(),
+            writer: "node1".to_owned(),
+            is_service: true,
+            is_running: true,
+            standbys: vec!["node2".to_owned()],
+            ..WriterStatus::default()
+        };
+        StatusReport { writers: vec![service], ..healthy() }
+    }
+
+    /// Supervisors ask the same question before they take over, so such a host must not count as a standby.
+    #[test]
+    fn a_host_that_could_not_send_the_changes_of_a_service_is_no_standby() {
+        use ProblemKind::{Clock, DigestsDiffer, DiskFull, DiskLow, NoStandby, Paused};
+        let lacks_standby = |kind: ProblemKind| {
+            let mut report = with_service();
+            report.nodes[1].vitals.as_mut().unwrap().typed_alarms.push(Alarm::new(kind, "trouble"));
+            report.judged().reasons.iter().any(|it| it.kind == NoStandby)
+        };
+        for kind in [DigestsDiffer, DiskFull, DiskLow, Paused] {
+            assert!(lacks_standby(kind), "{kind:?}");
+        }
+        assert!(!lacks_standby(Clock));
+    }
+
+    #[test]
+    fn changes_that_a_takeover_left_behind_are_a_problem_while_the_service_runs_elsewhere() {
+        let mut report = with_service();
+        let hosts = [("node3".to_owned(), Some(HostTrouble::LeftBehind))].into();
+        report.writers[0].service = Some(ServiceRecord { hosts, ..ServiceRecord::default() });
+        let ids: Vec<_> = report.judged().reasons.iter().map(|it| it.id().to_string()).collect();
+        assert_eq!(ids, ["service-data-left,member=node3,directory=app"]);
     }
 }

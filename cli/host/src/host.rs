@@ -111,3 +111,17 @@ fn run_program(name: &str, words: &[&str]) -> Result<String, String> {
     let why = text(&output.stderr);
     Err(if why.trim().is_empty() { output.status.to_string() } else { why })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_exit_status_tells_whether_a_program_has_failed() {
+        let run =
+            |script: &str| Host::real().run("sh", &["-c", script]).map_err(|it| it.to_string());
+        assert_eq!(run("echo done; echo warning >&2").unwrap(), "done\n");
+        assert!(run("echo no room >&2; exit 1").unwrap_err().ends_with("failed: no room."));
+        assert!(run("exit 3").unwrap_err().ends_with("failed: exit status: 3."));
+    }
+}

@@ -95,3 +95,47 @@ impl Transcript {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Notes what it is asked to do. The step `copy` fails.
+    #[derive(Default)]
+    struct Recorder(Vec<String>);
+
+    impl Procedure for Recorder {
+        type Step = &'static str;
+
+        fn perform(&mut self, step: &Self::Step, _: &mut Transcript) -> Result<(), CliError> {
+            self.0.push((*step).to_owned());
+            if *step == "copy" { Err(CliError::Cluster("No room.".to_owned())) } else { Ok(()) }
+        }
+
+        fn recover(
+            &mut self,
+            failed: &Self::Step,
+            error: CliError,
+            _: &mut Transcript,
+        ) -> CliError {
+            self.0.push(format!("recover from {failed}"));
+            error
+        }
+    }
+
+    #[test]
+    fn no_step_follows_one_that_has_failed() {
+        let mut recorder = Recorder::default();
+        let outcome = Transcript::default().carry_out(&mut recorder, &["stop", "copy", "delete"]);
+        assert!(outcome.is_err());
+        assert_eq!(recorder.0, ["stop", "copy", "recover from copy"]);
+    }
+
+    #[test]
+    fn a_dry_run_performs_no_step() {
+        let mut recorder = Recorder::default();
+        let mut transcript = Transcript { dry_run: true, ..Transcript::default() };
+        transcript.carry_out(&mut recorder, &["stop", "delete"]).unwrap();
+        assert!(recorder.0.is_empty());
+    }
+}

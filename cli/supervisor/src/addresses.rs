@@ -187,30 +187,14 @@ impl AddressClaim<'_> {
             let link = links
                 .of(*address)
                 .map_err(|why| CliError::Usage(format!("{ip} cannot be used, because {why}.")))?;
-            self.require_silence(ip, || neighbours::answering(link, ip))?;
+            require_silence(
+                ip,
+                || neighbours::answering(link, ip),
+                || self.is_served_elsewhere(ip),
+            )?;
             found.push(format!("{ip} on {}", link.name));
         }
         Ok(found)
-    }
-
-    /// Fails if anything but the writer of this service answers for an address.
-    fn require_silence(
-        &self,
-        ip: IpAddr,
-        ask: impl Fn() -> std::io::Result<Vec<String>>,
-    ) -> Result<(), CliError> {
-        let mut answering = Vec::new();
-        for _ in 0..ROUNDS {
-            answering =
-                ask().map_err(CliError::local(format!("Cannot ask the network about {ip}")))?;
-            if answering.is_empty() || answering.len() == 1 && self.is_served_elsewhere(ip)? {
-                return Ok(());
-            }
-        }
-        Err(CliError::Cluster(format!(
-            "{ip} is in use: {} answers for it. Choose a free address, or stop what has it, such as keepalived.",
-            answering.join(" and ")
-        )))
     }
 
     fn is_served_elsewhere(&self, ip: IpAddr) -> Result<bool, CliError> {
@@ -220,6 +204,25 @@ impl AddressClaim<'_> {
             hosts_with(it, ip).any(|node| Some(node) == writer)
         }))
     }
+}
+
+/// Fails if anything but the writer of the service answers for an address.
+fn require_silence(
+    ip: IpAddr,
+    ask: impl Fn() -> std::io::Result<Vec<String>>,
+    is_served_elsewhere: impl Fn() -> Result<bool, CliError>,
+) -> Result<(), CliError> {
+    let mut answering = Vec::new();
+    for _ in 0..ROUNDS {
+        answering = ask().map_err(CliError::local(format!("Cannot ask the network about {ip}")))?;
+        if answering.is_empty() || answering.len() == 1 && is_served_elsewhere()? {
+            return Ok(());
+        }
+    }
+    Err(CliError::Cluster(format!(
+        "{ip} is in use: {} answers for it. Choose a free address, or stop what has it, such as keepalived.",
+        answering.join(" and ")
+    )))
 }
 
 /// The nodes on which a service has an address.
@@ -249,6 +252,21 @@ mod tests {
         for bad in bad.split(' ') {
             assert!(bad.parse::<ServiceAddress>().is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn only_the_writer_may_answer_for_an_address() {
+        let ip = "192.0.2.100".parse().unwrap();
+        let is_accepted = |answers: usize, has_writer: bool| {
+            let ask = || Ok(vec!["a neighbour".to_owned(); answers]);
+            require_silence(ip, ask, || Ok(has_writer)).is_ok()
+        };
+        assert!(is_accepted(0, false));
+        assert!(is_accepted(1, true));
+        assert!(!is_accepted(1, false), "a machine outside the cluster has it");
+        assert!(!is_accepted(2, true), "another machine answers beside the writer");
+        let fail = || Err(std::io::ErrorKind::NetworkDown.into());
+        assert!(require_silence(ip, fail, || Ok(true)).is_err(), "nobody could be asked");
     }
 
     proptest! {

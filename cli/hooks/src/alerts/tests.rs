@@ -70,7 +70,7 @@ fn shared(memory: &mut HookMemory, view: &ClusterView) -> Vec<Message> {
 }
 
 /// The report of web1, which has nothing but these problems.
-fn report(reasons: Vec<Problem>) -> StatusReport {
+pub(super) fn report(reasons: Vec<Problem>) -> StatusReport {
     let member = |name: &str| json!({ "node_id": name, "number": 1, "address": "", "role": "voter", "connected": true, "leads": false });
     let report = json!({
         "verdict": ClusterVerdict::of(reasons.iter().map(|it| it.kind)), "reasons": [], "node_id": "web1",
@@ -175,6 +175,19 @@ fn a_hold_is_not_repeated_when_its_host_has_been_offline() {
         sent.iter().filter(|it| variable(it, "PICKBOX_EVENTS").contains("hold")).count()
     });
     assert_eq!(counts, [1, 0, 0]);
+}
+
+#[test]
+fn an_offline_host_does_not_silence_the_problems_of_another() {
+    let offline = Problem::new(ProblemKind::Unreachable, "web2", "");
+    let blocked = Problem::new(ProblemKind::Blocked, "web3", "");
+    for (form, alerts) in FORMS {
+        let mut memory = HookMemory::default();
+        assert_eq!(alerts(&mut memory, &view(vec![offline.clone()])).len(), 1, "{form}");
+        let sent = alerts(&mut memory, &view(vec![offline.clone(), blocked.clone()]));
+        let news: Vec<_> = sent.iter().map(|it| variable(it, "PICKBOX_NEW_PROBLEMS")).collect();
+        assert_eq!(news, ["blocked,member=web3"], "{form}");
+    }
 }
 
 #[test]

@@ -84,3 +84,54 @@ fn without_hook(mut report: StatusReport, name: &str) -> StatusReport {
     report.verdict = ClusterVerdict::of(report.reasons.iter().map(|it| it.kind));
     report
 }
+
+#[cfg(test)]
+mod tests {
+    use pickbox_admin::problems::ProblemKind;
+    use pickbox_store::services::{ServiceRecord, Turn, TurnEnd, TurnPhase};
+
+    use super::*;
+    use crate::alerts::tests::report;
+
+    /// A host whose alerts fail cannot say so itself, so the same hook on another host has to.
+    #[test]
+    fn a_hook_overlooks_only_its_own_failure_on_its_own_host() {
+        let failure = |host: &str, hook: &str| Problem {
+            hook: Some(hook.to_owned()),
+            ..Problem::new(ProblemKind::HookFailed, host, "")
+        };
+        let own = without_hook(report(vec![failure("web1", "mail")]), "mail");
+        assert!(own.reasons.is_empty());
+        assert_eq!(own.verdict, ClusterVerdict::Ok);
+        let others = vec![
+            failure("web2", "mail"),
+            failure("web1", "nginx"),
+            failure("web1", "mail").on_mirror(),
+        ];
+        let seen = without_hook(report(others.clone()), "mail");
+        assert_eq!(seen.reasons, others);
+        assert_eq!(seen.verdict, ClusterVerdict::Degraded);
+    }
+
+    #[test]
+    fn a_takeover_that_lost_changes_is_reported_even_while_the_service_keeps_failing() {
+        let reported = |failures: usize, is_sent: bool| {
+            let turn = |node: &str| Turn {
+                node: node.to_owned(),
+                phase: TurnPhase::Started,
+                ..Turn::default()
+            };
+            let failed = Turn { end: Some(TurnEnd::Failed(1)), is_sent, ..turn("web1") };
+            let record = ServiceRecord {
+                turns: vec![failed, turn("web2")],
+                failures_ms: vec![0; failures],
+                ..ServiceRecord::default()
+            };
+            let services = vec![ListedService { record, ..ListedService::default() }];
+            ClusterView { report: Ok(report(Vec::new())), services }.takeovers().count()
+        };
+        assert_eq!(reported(1, true), 1);
+        assert_eq!(reported(3, true), 0, "it has lost nothing");
+        assert_eq!(reported(3, false), 1, "it has lost changes");
+    }
+}

@@ -242,4 +242,32 @@ mod tests {
         }
         assert_eq!(creating, [(Presence::Absent, false, true)]);
     }
+
+    #[test]
+    fn a_cluster_is_not_created_from_a_folder_that_lacks_most_of_its_backup() {
+        let text = "path = '/srv/site'\ncluster = '00'\nsample = ['index.html', 'media', 'themes']";
+        let saved: SavedFolder = toml::from_str(text).unwrap();
+        let top = tempfile::tempdir().unwrap();
+        let flags = HostFlags::default();
+        let is_refused = |entry: Entry| {
+            let setup = FolderSetup {
+                folder: &saved.path,
+                name: None,
+                is_mirror: false,
+                bootstrap: entry == Entry::Create,
+                token: None,
+                settings: FolderSettings::default(),
+                flags: &flags,
+            };
+            let top = top.path().to_owned();
+            FolderEntry { saved: &saved, top, entry, setup, existing_files: String::new() }
+                .lacks_backup()
+        };
+        assert!(is_refused(Entry::Create));
+        assert!(!is_refused(Entry::Join), "the cluster has the files");
+        fs::write(top.path().join("index.html"), "").unwrap();
+        assert!(is_refused(Entry::Create), "a default page is no backup");
+        fs::create_dir(top.path().join("media")).unwrap();
+        assert!(!is_refused(Entry::Create), "a backup may be older than the saved setup");
+    }
 }

@@ -215,6 +215,25 @@ mod tests {
 
     use super::*;
 
+    /// The supervisor releases the lock next, and another host then takes the addresses.
+    #[test]
+    fn dropping_the_addresses_returns_only_when_they_are_gone() {
+        let (orders, inbox) = unbounded();
+        let until = Some(clock::now() + Duration::from_mins(1));
+        let mut keeper = AddressKeeper { orders, until, trouble: Arc::default() };
+        let (returning, returned) = bounded(1);
+        std::thread::scope(|scope| {
+            scope.spawn(move || {
+                keeper.drop_all();
+                returning.send(()).unwrap();
+            });
+            let Ok(Order::Drop(answer)) = inbox.recv() else { panic!("no order to drop them") };
+            let early = returned.recv_timeout(Duration::from_millis(200));
+            assert!(early.is_err(), "it did not wait for the worker");
+            answer.send(()).unwrap();
+        });
+    }
+
     proptest! {
         #[test]
         fn the_kernel_removes_an_address_before_its_lock_can_end(left_ms in 0..20_000_u64) {

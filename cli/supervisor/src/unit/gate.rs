@@ -335,3 +335,54 @@ fn directory_of(unit: &str) -> PathBuf {
 fn has_text(host: &Host<'_>, path: &Path, text: &str) -> bool {
     host.text(&path.to_string_lossy()) == text
 }
+
+#[cfg(test)]
+mod tests {
+    use pickbox_host::systemd::UnitProperties;
+
+    use super::*;
+
+    const OWN: &str = "db.service";
+
+    /// Whether systemd would start a unit with these settings: all plain conditions must hold, and one of those with
+    /// `|` if there are any (systemd.unit(5)).
+    fn would_start(host: &Host<'_>, settings: String) -> bool {
+        let holds = |condition: &str| match condition.strip_prefix('!') {
+            Some(path) => !host.has(Path::new(path)),
+            None => host.has(Path::new(condition)),
+        };
+        let settings = UnitProperties(settings);
+        let conditions: Vec<_> = settings.all("ConditionPathExists").collect();
+        let alternatives: Vec<_> =
+            conditions.iter().filter_map(|it| it.strip_prefix('|')).collect();
+        let mut required = conditions.iter().filter(|it| !it.starts_with('|'));
+        required.all(|it| holds(it))
+            && (alternatives.is_empty() || alternatives.into_iter().any(holds))
+    }
+
+    #[test]
+    fn a_standby_starts_no_unit_at_a_boot_whatever_conditions_the_unit_has() {
+        let programs = |_: &str, words: &[&str]| {
+            let units = words.iter().skip_while(|it| **it != "--").skip(1);
+            let show = |unit| format!("Id={unit}\nLoadState=loaded\nFragmentPath=/units/{unit}\n");
+            Ok(units.map(show).collect::<Vec<_>>().join("\n"))
+        };
+        let named = [OWN, "worker.service"].map(str::to_owned);
+        for text in ["", "ConditionPathExists=/units\n", "ConditionPathExists=|/units\n"] {
+            let root = tempfile::tempdir().unwrap();
+            let host = Host::in_directory(root.path(), &programs);
+            for unit in &named {
+                host.write_file(&Path::new("/units").join(unit), text).unwrap();
+            }
+            let members = Members::find(&host, OWN, &named).unwrap();
+            cover_boot(&host, OWN, &members).unwrap();
+            let starts = |unit: &String| {
+                let drop_in = host.text(&boot_drop_in(unit).to_string_lossy());
+                would_start(&host, format!("{text}{drop_in}"))
+            };
+            assert!(named.iter().all(starts), "without a supervisor: {text}");
+            host.write_file(&enablement_of(OWN), "").unwrap();
+            assert!(!named.iter().any(starts), "on a standby: {text}");
+        }
+    }
+}

@@ -131,3 +131,52 @@ pub fn stop_within(host: &Host<'_>, units: &[&str], patience: Duration) -> Resul
         pause = (pause * 2).min(PAUSE_MAX);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    /// Stops a unit for which `systemctl show` gives this answer, with no time to wait.
+    fn is_stopped(answer: &Result<String, String>) -> bool {
+        let root = tempfile::tempdir().unwrap();
+        let programs = |_: &str, _: &[&str]| answer.clone();
+        let host = Host::in_directory(root.path(), &programs);
+        stop_within(&host, &["db.service"], Duration::ZERO).is_ok()
+    }
+
+    #[test]
+    fn a_unit_has_stopped_only_when_it_is_inactive_or_failed() {
+        for state in ["inactive", "failed"] {
+            assert!(is_stopped(&Ok(format!("ActiveState={state}"))), "{state}");
+        }
+        for state in ["active", "activating", "reloading", "deactivating", "unknown"] {
+            assert!(!is_stopped(&Ok(format!("ActiveState={state}\nJob=7"))), "{state}");
+        }
+    }
+
+    #[test]
+    fn a_unit_has_not_stopped_while_systemd_does_not_answer() {
+        assert!(!is_stopped(&Err("Connection reset by peer".to_owned())));
+    }
+
+    #[test]
+    fn a_stop_is_requested_when_systemd_answers_again() {
+        let root = tempfile::tempdir().unwrap();
+        let is_back = Cell::new(false);
+        let state = Cell::new("active");
+        let programs = |_: &str, words: &[&str]| {
+            if !is_back.replace(true) {
+                return Err("Connection reset by peer".to_owned());
+            }
+            if words[0] == "stop" {
+                state.set("inactive");
+            }
+            Ok(format!("ActiveState={}", state.get()))
+        };
+        let host = Host::in_directory(root.path(), &programs);
+        stop_within(&host, &["db.service"], Duration::from_secs(10)).unwrap();
+        assert_eq!(state.get(), "inactive");
+    }
+}

@@ -130,3 +130,71 @@ pub(crate) fn relabel(place: &Path, label: &[u8]) -> Result<(), CliError> {
         place.display()
     )))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::process::{Command, Stdio};
+
+    use super::*;
+
+    /// A directory of the folder and a mount point, each with a file `db`. Nothing is mounted.
+    fn mount_in(top: &Path) -> DataMount {
+        let top = top.canonicalize().unwrap();
+        let mount = DataMount { place: top.join("place"), point: top.join("point") };
+        for (directory, text) in [(&mount.place, "replicated"), (&mount.point, "local")] {
+            fs::create_dir(directory).unwrap();
+            fs::write(directory.join("db"), text).unwrap();
+        }
+        mount
+    }
+
+    fn text_in(directory: &Path) -> String {
+        fs::read_to_string(directory.join("db")).unwrap()
+    }
+
+    /// Dismantles it on a host whose mount unit has stopped.
+    fn dismantle_in(top: &Path, mount: &DataMount, takes_copy: bool) {
+        let programs = |program: &str, _: &[&str]| match program {
+            "systemd-escape" => Ok("point.mount".to_owned()),
+            _ => Ok("ActiveState=inactive".to_owned()),
+        };
+        dismantle(&Host::in_directory(top, &programs), mount, takes_copy).unwrap();
+    }
+
+    /// A mount that has outlasted its unit still shows the replicated data there.
+    #[test]
+    fn a_host_that_leaves_a_service_deletes_no_file_at_the_mount_point() {
+        let top = tempfile::tempdir().unwrap();
+        let mount = mount_in(top.path());
+        dismantle_in(top.path(), &mount, false);
+        assert_eq!(text_in(&mount.point), "local");
+    }
+
+    #[test]
+    fn the_plain_service_gets_the_replicated_data_and_former_files_are_kept_aside() {
+        let top = tempfile::tempdir().unwrap();
+        let mount = mount_in(top.path());
+        copy_out(&mount).unwrap();
+        // An interrupted removal repeats this step.
+        for _ in 0..2 {
+            dismantle_in(top.path(), &mount, true);
+            assert_eq!(text_in(&mount.point), "replicated");
+            let asides: Vec<_> = data::asides(&mount.point).iter().map(|it| text_in(it)).collect();
+            assert_eq!(asides, ["local"]);
+        }
+    }
+
+    #[test]
+    fn data_is_not_copied_while_a_program_writes_to_it() {
+        let top = tempfile::tempdir().unwrap();
+        let mount = mount_in(top.path());
+        let file = fs::File::create(mount.point.join("log")).unwrap();
+        let mut writer = Command::new("cat").stdin(Stdio::piped()).stdout(file).spawn().unwrap();
+        let outcome = copy_out(&mount);
+        // This closes its input, so it ends.
+        writer.wait().unwrap();
+        assert!(outcome.unwrap_err().to_string().contains("open for writing"));
+        assert!(!Staging::beside(&mount.point).has_copy());
+    }
+}

@@ -136,6 +136,33 @@ mod tests {
 
     use super::*;
 
+    /// What `b` sees with a majority, if `a` has had the last turn.
+    fn standby(order: ServiceOrder, end: Option<TurnEnd>) -> Sight {
+        let members = ["a", "b"].map(str::to_owned).to_vec();
+        let record = ServiceRecord {
+            order,
+            hosts: members.iter().map(|it| (it.clone(), None)).collect(),
+            turns: vec![Turn { node: "a".into(), end, ..Turn::default() }],
+            ..ServiceRecord::default()
+        };
+        Sight {
+            contact: Contact::Majority,
+            me: "b".into(),
+            members,
+            writer: Some("a".into()),
+            record: Some(record),
+        }
+    }
+
+    #[test]
+    fn force_takes_no_service_that_another_host_is_known_to_run() {
+        let forced = |sight: Sight| sight.course(Stage::Shared, Intent::Force);
+        assert_eq!(forced(standby(ServiceOrder::Run, Some(TurnEnd::Lost))), Course::TakeBack);
+        assert_eq!(forced(standby(ServiceOrder::Run, None)), Course::Refuse);
+        let plain_elsewhere = standby(ServiceOrder::Removed, Some(TurnEnd::Stopped));
+        assert_eq!(forced(plain_elsewhere), Course::Refuse);
+    }
+
     proptest! {
         /// The hosts remove the service of `a` in any order, and the majority goes at any point.
         #[test]
