@@ -36,7 +36,8 @@ mod tests {
     fn steps() -> Vec<[String; 4]> {
         let text = read("tests/release-steps.txt");
         let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
-        let fields = |line: &str| Vec::from_iter(line.split('|').map(|it| it.trim().to_owned()));
+        let fields =
+            |line: &str| line.split('|').map(|it| it.trim().to_owned()).collect::<Vec<_>>();
         lines.map(|line| fields(line).try_into().expect(line)).collect()
     }
 

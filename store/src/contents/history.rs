@@ -149,6 +149,23 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// A file that is about to be moved into the history.
+#[derive(Debug)]
+pub(crate) struct OpenEntry {
+    pub(crate) file: File,
+    /// Its metadata, which the caller has just read.
+    pub(crate) stat: Stat,
+}
+
+impl OpenEntry {
+    /// `None` if the entry cannot be read.
+    pub(crate) fn of(dir: &Dir, name: &Name) -> Option<Self> {
+        let file = dir.open_read(name).ok()?;
+        let stat = file.stat().ok()?;
+        Some(Self { file, stat })
+    }
+}
+
 /// What happened to a file that was moved into the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stored {
@@ -416,23 +433,24 @@ impl HistoryStore {
     /// # Errors
     /// When the entry is gone, or the disk refuses.
     pub fn keep(&self, from: &Dir, name: &Name, content: ContentId) -> Result<Stored, FolderError> {
-        self.keep_open(from, name, from.open_read(name).ok().as_ref(), content, None)
+        self.keep_open(from, name, OpenEntry::of(from, name).as_ref(), content, None)
     }
 
-    /// Moves the entry `name` of `from` into the history as the object of `content`. `file` is that entry, if it may be
+    /// Moves the entry `name` of `from` into the history as the object of `content`. `open` is that entry, if it may be
     /// read. `displaced` describes it if it comes from the folder.
     pub(crate) fn keep_open(
         &self,
         from: &Dir,
         name: &Name,
-        file: Option<&File>,
+        open: Option<&OpenEntry>,
         content: ContentId,
         displaced: Option<Displaced>,
     ) -> Result<Stored, FolderError> {
         if self.patches.has(content) {
             return from.unlink(name).map(|()| Stored::Known);
         }
-        let stat = file.and_then(|file| file.stat().ok()).map_or_else(|| from.stat(name), Ok)?;
+        let file = open.map(|it| &it.file);
+        let stat = open.map_or_else(|| from.stat(name), |it| Ok(it.stat))?;
         self.take_ownership((from, name), file, &stat);
         // The mark would show on another hard link too, which is not ours.
         if let Some(file) = file.filter(|_| stat.nlink == 1) {

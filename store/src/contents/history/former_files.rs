@@ -269,7 +269,7 @@ mod tests {
     use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
     use super::*;
-    use crate::contents::history::{Damage, Displaced, HistorySize};
+    use crate::contents::history::{Damage, Displaced, HistorySize, OpenEntry};
     use crate::folder::Folder;
     use crate::index::Index;
 
@@ -303,9 +303,8 @@ mod tests {
             let mount = fs::File::open(&path).unwrap();
             mount.set_modified(std::time::UNIX_EPOCH).unwrap();
             let name = Name::new("f").unwrap();
-            let open = self.folder.root().open_read(&name).unwrap();
-            let displaced =
-                Displaced { file: Some(file(ordinal)), mtime: open.stat().unwrap().mtime };
+            let open = OpenEntry::of(self.folder.root(), &name).unwrap();
+            let displaced = Displaced { file: Some(file(ordinal)), mtime: open.stat.mtime };
             let content = ContentId::of(OLD);
             self.history
                 .keep_open(self.folder.root(), &name, Some(&open), content, Some(displaced))

@@ -6,7 +6,7 @@ use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::UNREADABLE;
 use crate::engine::inbound::staged::parse_file_id;
 use crate::folder::FolderError;
-use crate::folder::{Dir, File};
+use crate::folder::{Dir, File, Stat};
 use crate::lease::Lease;
 use crate::name::{NAME_BYTES_MAX, Name};
 use crate::placed::{LocalId, Placed};
@@ -49,19 +49,21 @@ pub(super) fn verifies(dir: &Dir, name: &Name, content: ContentId, size: u64) ->
     }
 }
 
-/// Whether an open file has no [`writers`] and [`verifies`].
-pub(super) fn is_closed_with(
+/// The metadata of an open file, if it has no [`writers`] and [`verifies`].
+pub(super) fn stat_if_closed_with(
     (dir, name): (&Dir, &Name),
     file: &File,
     content: ContentId,
     size: u64,
-) -> bool {
-    let is_large = size > INLINE_BYTES_MAX;
-    let is_it = || {
-        let read = dir.read_small_from(name, file, INLINE_BYTES_MAX);
-        matches!(read, Ok((_, Some(data))) if ContentId::of(&data) == content)
-    };
-    file.lease() == Lease::Idle && (is_large || is_it())
+) -> Option<Stat> {
+    if file.lease() != Lease::Idle {
+        return None;
+    }
+    if size > INLINE_BYTES_MAX {
+        return file.stat().ok();
+    }
+    let (stat, data) = dir.read_small_from(name, file, INLINE_BYTES_MAX).ok()?;
+    (ContentId::of(&data?) == content).then_some(stat)
 }
 
 /// Whether a displaced file was replaced because it could not be read.

@@ -10,12 +10,12 @@
 
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::UNREADABLE;
-use crate::contents::history::{Displaced, Stored};
+use crate::contents::history::{Displaced, OpenEntry, Stored};
 use crate::contents::staging::hash_file;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::inbound::displaced::{
-    Writers, Written, evicted, former_file, former_name, is_closed_with, kept_name, verifies,
+    Writers, Written, evicted, former_file, former_name, kept_name, stat_if_closed_with, verifies,
     was_unreadable, writers,
 };
 use crate::engine::inbound::displaced_hashes::Hashed;
@@ -99,11 +99,12 @@ impl Engine {
             Err(FolderError::Other { .. } | FolderError::Unstable(_)) => return false,
             Err(_) => return size > INLINE_BYTES_MAX && self.keep_in_history(name, content),
         };
-        if !is_closed_with((staging, name), &file, content, size) {
+        let Some(stat) = stat_if_closed_with((staging, name), &file, content, size) else {
             return false;
-        }
+        };
+        let open = OpenEntry { file, stat };
         let kept =
-            self.disk.history.keep_open(staging, name, Some(&file), content, Some(displaced));
+            self.disk.history.keep_open(staging, name, Some(&open), content, Some(displaced));
         self.is_kept(content, &kept)
     }
 
@@ -398,7 +399,7 @@ impl Engine {
             }
             Some(Body::File { content, .. }) => {
                 let quarantine = &self.disk.quarantine;
-                let open = quarantine.open_read(&row.name).ok();
+                let open = OpenEntry::of(quarantine, &row.name);
                 let displaced = Displaced { file: former_file(&row.name), mtime: seen.stat.mtime };
                 let kept = self.disk.history.keep_open(
                     quarantine,

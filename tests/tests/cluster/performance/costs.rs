@@ -33,7 +33,7 @@ const REPLACING_CALLS_MAX: [(&str, u64); 7] = [
     ("pwrite64", 38),
     ("pread64", 29),
     ("fchownat", 1),
-    ("statx", 174),
+    ("statx", 164),
     ("fdatasync", 1),
 ];
 
