@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt;
 
+use crate::content_id::ContentId;
 use crate::contents::history::FormerFile;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::displaced::kept_name;
@@ -39,6 +40,9 @@ impl Engine {
         self.poll_mounts();
         // Before that, a file in quarantine would be judged by a log or by rows that are not complete yet.
         if self.is_live() && !self.is_recovering() {
+            for content in self.mounts.saves.take_unchecked() {
+                self.fetch_overwritten(content)?;
+            }
             for file in self.disk.history.take_written() {
                 self.take_back_save(file)?;
             }
@@ -203,6 +207,8 @@ impl Engine {
     /// folder. The history gets that version again from another host.
     fn take_back_save(&mut self, saved: FormerFile) -> Result<(), Fatal> {
         let content = saved.content;
+        // Once the file has left the history, nothing else tells that this version is missing.
+        self.mounts.saves.note_overwritten(content);
         let unique = (self.incarnation, self.rows.new_id());
         let kept = kept_name(unique, saved.file, Some(&saved_name(content)));
         match self.disk.history.give_back(saved, &self.disk.quarantine, &kept) {
@@ -213,6 +219,10 @@ impl Engine {
             Err(error) if self.may_log() => log::warn!("event=history_failed error=\"{error}\""),
             Err(_) => {}
         }
+        self.fetch_overwritten(content)
+    }
+
+    fn fetch_overwritten(&mut self, content: ContentId) -> Result<(), Fatal> {
         if self.disk.history.has(content) {
             return Ok(());
         }

@@ -38,10 +38,21 @@ impl Save {
     }
 }
 
-/// The saved files that may still exist, the oldest first.
+/// What the state directory has.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct StoredSaves {
+    /// The saved files that may still exist, the oldest first.
+    all: Vec<Save>,
+    /// The old versions that saves have overwritten. The history may not have got them again yet.
+    overwritten: Vec<ContentId>,
+}
+
+/// The saves, and the old versions that they have overwritten.
 #[derive(Debug)]
 pub(in crate::engine) struct Saves {
-    all: Vec<Save>,
+    stored: StoredSaves,
+    /// The overwritten versions of an earlier run, until the engine has checked them.
+    unchecked: Vec<ContentId>,
     /// Those that are still to be watched.
     unwatched: Vec<Save>,
     watch: WriteWatch,
@@ -51,24 +62,51 @@ pub(in crate::engine) struct Saves {
 impl Saves {
     /// Reads the list from the state directory. A damaged one counts as empty.
     pub(in crate::engine) fn load(state: Dir) -> Result<Self, FolderError> {
-        let all: Vec<_> = state_file::load(&state, STATE_FILE)?.unwrap_or_default();
-        Ok(Self { unwatched: all.clone(), all, watch: WriteWatch::default(), state })
+        let stored: StoredSaves = state_file::load(&state, STATE_FILE)?.unwrap_or_default();
+        Ok(Self {
+            unchecked: stored.overwritten.clone(),
+            unwatched: stored.all.clone(),
+            stored,
+            watch: WriteWatch::default(),
+            state,
+        })
     }
 
     pub(in crate::engine) fn all(&self) -> &[Save] {
-        &self.all
+        &self.stored.all
     }
 
     /// Notes a file that has just gone back into the folder.
     pub(in crate::engine) fn add(&mut self, stat: &Stat, of: Option<FileId>) {
-        self.all.retain(|save| !save.is(stat));
-        if self.all.len() >= SAVES_MAX {
-            self.all.remove(0);
+        self.stored.all.retain(|save| !save.is(stat));
+        if self.stored.all.len() >= SAVES_MAX {
+            self.stored.all.remove(0);
         }
         let save = Save { ino: stat.ino, btime: stat.btime, of };
-        self.all.push(save);
+        self.stored.all.push(save);
         self.unwatched.push(save);
         self.store();
+    }
+
+    /// Notes an old version that the history has to get again, even if the power fails now.
+    pub(in crate::engine) fn note_overwritten(&mut self, content: ContentId) {
+        let overwritten = &mut self.stored.overwritten;
+        overwritten.retain(|it| *it != content);
+        if overwritten.len() >= SAVES_MAX {
+            overwritten.remove(0);
+        }
+        overwritten.push(content);
+        self.store();
+    }
+
+    /// Takes the overwritten versions of an earlier run. The caller fetches those that the history still lacks.
+    pub(in crate::engine) fn take_unchecked(&mut self) -> Vec<ContentId> {
+        let unchecked = std::mem::take(&mut self.unchecked);
+        if !unchecked.is_empty() {
+            self.stored.overwritten.retain(|it| !unchecked.contains(it));
+            self.store();
+        }
+        unchecked
     }
 
     /// Takes the saves that have to be passed to [`Self::watch`].
@@ -91,13 +129,15 @@ impl Saves {
 
     /// Forgets a file that was deleted or replaced.
     pub(in crate::engine) fn remove(&mut self, save: Save) {
-        self.all.retain(|it| *it != save);
+        self.stored.all.retain(|it| *it != save);
         self.store();
     }
 
-    /// A failure costs only the notices after the next start.
+    /// A failure costs only the notices and repairs after the next start.
     fn store(&self) {
-        if let Err(error) = state_file::save(&self.state, STATE_FILE, &self.all, Survives::Kill) {
+        if let Err(error) =
+            state_file::save(&self.state, STATE_FILE, &self.stored, Survives::Outage)
+        {
             log::warn!("event=saves_not_stored error=\"{error}\"");
         }
     }

@@ -90,6 +90,33 @@ fn the_saves_of_a_container_become_one_conflict_copy() {
     }
 }
 
+#[test]
+#[ignore = "needs built daemons and root: make test-cluster"]
+fn the_overwritten_version_is_fetched_again_after_a_kill() {
+    if lacks(&[ROOT, "unshare"]) {
+        return;
+    }
+    let mut cluster = site(3);
+    let old = noise(1, 300_000);
+    replace_page(&cluster, &old);
+    let container = Container::with_file(&cluster, 1, "site/page");
+    replace_page(&cluster, "second");
+    // No other host can send the old version before the kill.
+    for node in [0, 2] {
+        cluster.terminate(node);
+    }
+    container.save("saved");
+    cluster.await_that("the save is back in the folder", |it| {
+        let mut entries = fs::read_dir(it.path(1, "site")).unwrap().flatten();
+        entries.any(|it| it.file_name().to_string_lossy().contains(".conflict-"))
+    });
+    cluster.kill(1);
+    for node in 0..3 {
+        cluster.restart(node);
+    }
+    await_old_version(&cluster, &old);
+}
+
 /// With a history that has no room, and with one that is on another mount and gets only copies.
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
