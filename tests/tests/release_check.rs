@@ -214,10 +214,10 @@ mod tests {
             ("", "test locks::old ... ok\n".to_owned(), 0),
         ] {
             fs::write(top.path().join("list"), list).unwrap();
-            fs::write(top.path().join("run"), format!("{run}test result: done; 0 filtered out\n"))
-                .unwrap();
+            fs::write(top.path().join("run"), &run).unwrap();
             let judge = root().join("scripts/judge-former");
-            let (found, text) = output(top.path(), &[judge.to_str().unwrap(), "list", "run"]);
+            let (found, text) =
+                output(top.path(), &[judge.to_str().unwrap(), "list", "run", "all"]);
             assert_eq!(found, code, "{list}{run}{text}");
         }
     }
