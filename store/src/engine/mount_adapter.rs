@@ -98,12 +98,17 @@ impl Engine {
     pub(super) fn review_mounts(&mut self) -> Result<(), Fatal> {
         let mut hiding = BTreeSet::new();
         for point in self.mount_points() {
-            if self.covered_at(&point)?.is_hidden() {
+            if self.would_hide_files(&point)? {
                 hiding.insert(point);
             }
         }
         self.mounts.set_hiding(hiding);
         Ok(())
+    }
+
+    /// Whether a mount at this path hides replicated files.
+    pub(super) fn would_hide_files(&mut self, point: &RelPath) -> Result<bool, Fatal> {
+        Ok(self.covered_at(point)?.is_hidden())
     }
 
     fn covered_at(&mut self, point: &RelPath) -> Result<Covered, Fatal> {

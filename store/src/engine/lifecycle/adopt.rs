@@ -31,7 +31,7 @@ impl Engine {
     }
 
     /// Whether the checkpoint that begins now ends the adoption. That of a former folder goes on for the paths of the
-    /// cluster that could not be read, since they may be outdated too.
+    /// cluster that could not be read or that a mount hides, since they may be outdated too.
     pub(super) fn conclude_adoption(&mut self) -> Result<bool, Fatal> {
         if self.lifecycle.adoption.is_none()
             || !self.has_adopted()
@@ -43,11 +43,22 @@ impl Engine {
             return Ok(true);
         }
         let mut unread = Vec::new();
+        let mut mounts = Vec::new();
         for (path, why) in self.sightings.left_out.iter() {
-            if matches!(why, LeftOut::Unreadable(_) | LeftOut::Attributes(_) | LeftOut::Unlisted(_))
-                && !self.index.ever_at(path)?.is_empty()
-            {
-                unread.push(path.clone());
+            match why {
+                LeftOut::Unreadable(_) | LeftOut::Attributes(_) | LeftOut::Unlisted(_)
+                    if !self.index.ever_at(path)?.is_empty() =>
+                {
+                    unread.push(path.clone());
+                }
+                LeftOut::Beyond | LeftOut::Mounted => mounts.push(path.clone()),
+                _ => {}
+            }
+        }
+        for point in mounts {
+            // Any other mount may stay for good, and no cuts are made during an adoption.
+            if self.would_hide_files(&point)? {
+                unread.push(point);
             }
         }
         // A walk may be on its way through a directory that has just become readable.

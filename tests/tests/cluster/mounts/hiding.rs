@@ -167,3 +167,35 @@ fn a_file_that_is_mounted_over_a_replicated_one_hides_it() {
     cluster.await_content("site/page", "second");
     cluster.await_problems(&[0, 1], &[]);
 }
+
+#[test]
+#[ignore = "needs built daemons and root: make test-cluster"]
+fn the_outdated_files_beneath_a_mount_do_not_come_back_after_a_lost_state() {
+    if lacks(&[ROOT]) {
+        return;
+    }
+    let mut cluster = site(3);
+    cluster.write(0, "uploads/2.jpg", "deleted later");
+    cluster.assert_prints(0, &["sync"], 0, &[]);
+    let mount = volume_on(&cluster.path(1, "uploads"));
+    cluster.terminate(1);
+    fs::remove_file(cluster.path(0, "uploads/2.jpg")).unwrap();
+    cluster.write(0, "uploads/1.jpg", "second");
+    cluster.assert_prints(0, &["flush"], 0, &[]);
+    fs::remove_dir_all(&cluster.daemon(1).state).unwrap();
+    cluster.restart(1);
+    cluster.await_members();
+    cluster.await_that("the mount is reported", |it| reports_mount(it, 1));
+    cluster.assert_prints(1, &["sync", "site"], 0, &[]);
+    // The stop makes the checkpoint that would end the adoption.
+    cluster.terminate(1);
+    cluster.restart(1);
+    cluster.await_members();
+
+    drop(mount);
+    cluster.assert_prints(1, &["sync"], 0, &[]);
+    cluster.await_converged();
+    assert_eq!(cluster.read(0, "uploads/2.jpg"), None);
+    assert_eq!(cluster.read(0, "uploads/1.jpg").unwrap(), b"second");
+    assert_eq!(cluster.conflict_copies("uploads"), Vec::<String>::new());
+}
