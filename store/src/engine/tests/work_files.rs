@@ -84,6 +84,7 @@ fn a_name_of_rpm_is_sent_once_it_has_outlasted_any_installation() {
 
     fs::rename(fleet.hosts[0].path("a;6779a1f0"), fleet.hosts[0].path("a")).unwrap();
     fs::remove_file(fleet.hosts[0].path("b;6779a1f0")).unwrap();
+    fleet.converge();
     fleet.pass(0, 60_000);
     share(&mut fleet, 1, "e/report;20270104", "changed");
     assert_eq!(names(&fleet, 1), [&["a"], &lasting[..]].concat());
