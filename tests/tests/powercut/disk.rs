@@ -1,7 +1,7 @@
 //! A disk whose power can be cut: a file system on a loop device.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Child, Command};
 
 /// The smallest that `mkfs.xfs` makes; the file is sparse.
 const IMAGE_BYTES: u64 = 320 << 20;
@@ -35,15 +35,20 @@ impl Disk {
     /// `FS_IOC_SHUTDOWN`: nothing reaches the disk any more. The journal as far as it is in memory
     /// is lost with the rest (`FS_SHUTDOWN_FLAGS_NOLOGFLUSH`), or is the last thing to be written
     /// (`..._LOGFLUSH`): names and lengths, without the bytes.
-    pub(crate) fn cut(&self, journal: Journal) {
+    ///
+    /// The `writer` loses its power too. On ext4, a sync that the shutdown interrupts can return
+    /// success without its bytes, which no process lives to see in a real power cut. The kill comes
+    /// just before the shutdown, so that such a sync is still under way.
+    pub(crate) fn cut(&self, journal: Journal, writer: &Child) {
         let script = r#"open F, "<", $ARGV[0] or die $!; $x = pack("L", $ARGV[1]);
-            ioctl(F, 0x8004587d, $x) or die $!"#;
+            kill "KILL", $ARGV[2]; ioctl(F, 0x8004587d, $x) or die $!"#;
         let flags = match journal {
             Journal::Written => "1",
             Journal::Lost => "2",
         };
         let mountpoint = self.mountpoint();
-        run("perl", &["-e".as_ref(), script.as_ref(), &mountpoint, flags.as_ref()]);
+        let pid = writer.id().to_string();
+        run("perl", &["-e".as_ref(), script.as_ref(), &mountpoint, flags.as_ref(), pid.as_ref()]);
     }
 
     pub(crate) fn unmount(&self) {

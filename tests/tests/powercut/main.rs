@@ -85,11 +85,10 @@ fn cut_power(disk: &Disk, cuts: u64) -> Promised {
             promised.hear(&line);
         }
         dawdle(&mut random);
-        disk.cut(if random.below(3) == 0 { Journal::Written } else { Journal::Lost });
-        child.kill().unwrap();
+        disk.cut(if random.below(3) == 0 { Journal::Written } else { Journal::Lost }, &child);
         child.wait().unwrap();
         for line in lines {
-            // Said before it knew, or while the power failed.
+            // It said these before the power failed.
             promised.hear(&line);
         }
         disk.unmount();
