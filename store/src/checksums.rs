@@ -16,7 +16,7 @@ use pickbox_raft::clock;
 use crate::background::Background;
 use crate::content_id::ContentId;
 use crate::files::{FileAnswer, FileQuery, Source, Step};
-use crate::hasher::Hasher;
+use crate::hasher::{ContentCheck, Hasher};
 use crate::past::{ChangePage, PastAnswer, PastEntry, PastQuery};
 use crate::record::Body;
 use crate::requests::{Answer, Freshness, Piece, Query, Request};
@@ -280,7 +280,9 @@ impl Checksums {
     }
 
     fn read(&self, content: ContentId, size: u64) -> Result<(), Box<Answer>> {
-        let (mut hasher, mut check, mut offset) = (Hasher::default(), Hasher::like(content), 0);
+        let mut hasher = Hasher::default();
+        let mut check = ContentCheck::new(content);
+        let mut offset = 0;
         while offset < size {
             let query = Query::File(FileQuery::Past(PastQuery::Content { content, size, offset }));
             match self.ask(query) {
@@ -294,12 +296,13 @@ impl Checksums {
                 other => return Err(Box::new(other)),
             }
         }
-        if check.finish() != content {
+        if check.finish().is_err() {
             return Err(Box::new(Answer::Unavailable(
                 "the content does not match its checksum".to_owned(),
             )));
         }
-        let (sum, mut known) = (hasher.finish(), self.known());
+        let sum = hasher.finish().into_id();
+        let mut known = self.known();
         known.sums.insert(content, sum);
         known.trees.insert(sum, content);
         Ok(())

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use pickbox_store::content_id::ContentId;
 use pickbox_store::folder::{Dir, File, Folder};
-use pickbox_store::hasher::Hasher;
+use pickbox_store::hasher::ContentCheck;
 use pickbox_store::name::RelPath;
 use pickbox_trees::holes::HoleFinder;
 use twox_hash::XxHash3_64;
@@ -46,7 +46,7 @@ impl LocalCopies {
     pub fn read(&mut self, path: &RelPath, size: u64, content: ContentId) -> Option<Vec<u8>> {
         let mut bytes = vec![0; usize::try_from(size).ok()?];
         self.file(path)?.read_exact_at(&mut bytes, 0).ok()?;
-        (content.alike(&bytes) == content).then_some(bytes)
+        content.names(&bytes).then_some(bytes)
     }
 }
 
@@ -74,17 +74,19 @@ impl VerifiedFile {
         }
         let seed = RandomState::new().hash_one(size);
         let mut verified = Self { file, size, seed, checksums: Vec::new() };
-        let (mut hasher, mut piece, mut offset) = (Hasher::like(content), Vec::new(), 0);
+        let mut check = ContentCheck::new(content);
+        let mut piece = Vec::new();
+        let mut offset = 0;
         while offset < size {
             let checksum = verified.read_piece(offset, &mut piece)?;
             verified.checksums.push(checksum);
-            hasher.update(&piece);
+            check.update(&piece);
             if let Some(holes) = &mut holes {
                 holes.update(&piece);
             }
             offset += PIECE_BYTES;
         }
-        (hasher.finish() == content).then_some(verified)
+        check.finish().is_ok().then_some(verified)
     }
 
     fn read_piece(&self, offset: u64, piece: &mut Vec<u8>) -> Option<u64> {

@@ -13,7 +13,7 @@ use pickbox_raft::guest::{DialError, GuestStream, dial_for_preview};
 use pickbox_raft::token::{Token, TokenKind};
 use pickbox_store::content_id::ContentId;
 use pickbox_store::files::Index;
-use pickbox_store::hasher::Hasher;
+use pickbox_store::hasher::ContentCheck;
 use pickbox_store::ignored::is_own;
 use pickbox_store::name::{Name, RelPath};
 use pickbox_store::past::Depth;
@@ -116,7 +116,7 @@ fn is_same(entry: &fs::DirEntry, body: &Body) -> io::Result<bool> {
     let found = entry.metadata()?;
     Ok(match body {
         Body::File { content, size } => {
-            found.is_file() && found.len() == *size && hash(&entry.path())? == *content
+            found.is_file() && found.len() == *size && has_content(&entry.path(), *content)?
         }
         Body::Symlink { target } => {
             found.is_symlink() && fs::read_link(entry.path())?.as_os_str().as_bytes() == target
@@ -125,14 +125,15 @@ fn is_same(entry: &fs::DirEntry, body: &Body) -> io::Result<bool> {
     })
 }
 
-fn hash(path: &Path) -> io::Result<ContentId> {
-    let (mut file, mut hasher, mut buffer) =
-        (fs::File::open(path)?, Hasher::default(), vec![0; 1 << 16]);
+fn has_content(path: &Path, content: ContentId) -> io::Result<bool> {
+    let mut file = fs::File::open(path)?;
+    let mut check = ContentCheck::new(content);
+    let mut buffer = vec![0; 1 << 16];
     loop {
         let length = file.read(&mut buffer)?;
         match buffer.get(..length) {
-            None | Some([]) => return Ok(hasher.finish()),
-            Some(piece) => hasher.update(piece),
+            None | Some([]) => return Ok(check.finish().is_ok()),
+            Some(piece) => check.update(piece),
         }
     }
 }

@@ -153,7 +153,8 @@ impl<'a> GrowingFile<'a> {
     pub fn is(self, content: ContentId) -> io::Result<bool> {
         // A hole at the end does not extend the file.
         self.file.resize(self.offset)?;
-        Ok(self.hasher.finish() == content)
+        // The hasher was made for this kind of id.
+        Ok(self.hasher.finish().into_id() == content)
     }
 }
 

@@ -217,7 +217,7 @@ pub(crate) fn hash(file: &File, size: u64, like: ContentId) -> Option<ContentId>
         hasher.update(piece);
         Ok(())
     });
-    read.ok().map(|()| hasher.finish())
+    read.ok().map(|()| hasher.finish().into_id())
 }
 
 /// Reads the first `size` bytes of a file, piece by piece.

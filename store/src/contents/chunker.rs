@@ -10,7 +10,7 @@ use fastcdc::v2020::FastCDC;
 use super::PIECE_BYTES_U64;
 use super::chunks::{CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, CHUNK_BYTES_NORMAL, Chunk};
 use crate::content_id::ContentId;
-use crate::hasher::Hasher;
+use crate::hasher::{ContentCheck, Hasher};
 
 /// A content that is being listed.
 #[derive(Debug)]
@@ -18,8 +18,8 @@ pub(crate) struct Chunker {
     size: u64,
     chunks: Vec<Chunk>,
     hasher: Hasher,
-    /// A tree that may name the same bytes, and their tree so far.
-    former: Option<(ContentId, Hasher)>,
+    /// Checks for a tree that may name the same bytes.
+    former: Option<ContentCheck>,
     /// The chunks that probably come next, in reverse order.
     expected: Vec<Chunk>,
 }
@@ -42,13 +42,12 @@ impl Chunker {
 
     /// Has the content compared with a version that is named by a tree. This must come before the first bytes.
     pub(crate) fn compare_with(&mut self, tree: ContentId) {
-        self.former = Some((tree, Hasher::tree()));
+        self.former = Some(ContentCheck::new(tree));
     }
 
     /// That tree, if all bytes were taken and it names them.
     pub(crate) fn equal_tree(&self) -> Option<ContentId> {
-        let (tree, hasher) = self.former.as_ref()?;
-        (self.rest() == 0 && hasher.clone().finish() == *tree).then_some(*tree)
+        self.former.clone().filter(|_| self.rest() == 0)?.finish().ok()
     }
 
     /// Where the next bytes must begin.
@@ -83,7 +82,9 @@ impl Chunker {
                 super::costs::hashed(taken);
                 self.hasher.update(taken);
             }
-            self.former.iter_mut().for_each(|(_, hasher)| hasher.update(taken));
+            if let Some(check) = &mut self.former {
+                check.update(taken);
+            }
             // A short rest is split faster than its chunks are looked up.
             if known.is_none() && (!is_all || after.len() > CHUNK_BYTES_MAX) {
                 self.expected = successors(&chunk);
@@ -111,7 +112,7 @@ impl Chunker {
 
     /// The hash of the content, once all of it was taken.
     pub(crate) fn content(&self) -> Option<ContentId> {
-        (self.rest() == 0).then(|| self.hasher.clone().finish())
+        (self.rest() == 0).then(|| self.hasher.clone().finish().into_id())
     }
 }
 
@@ -131,7 +132,7 @@ pub fn list_chunks(mut reader: impl Read, size: u64) -> io::Result<(Vec<Chunk>, 
         chunker.take(&bytes, |_| Vec::new());
         bytes.drain(..usize::try_from(chunker.offset() - start).unwrap_or(bytes.len()));
     }
-    Ok((chunker.chunks, chunker.hasher.finish()))
+    Ok((chunker.chunks, chunker.hasher.finish().into_id()))
 }
 
 /// The bytes of the first chunk.

@@ -68,7 +68,7 @@ impl Chunk {
         #[cfg(test)]
         super::costs::hashed(bytes);
         hasher.update(bytes);
-        let id = hasher.clone().finish().0.first_chunk().copied().unwrap_or_default();
+        let id = hasher.clone().finish().into_id().0.first_chunk().copied().unwrap_or_default();
         let len = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
         Self { offset, len, id, checksum: checksum(bytes) }
     }

@@ -41,10 +41,9 @@ use self::former_files::FormerFiles;
 use self::origin::{Origin, Suspicion, ends_with_write};
 use self::packs::{PACKS_MAX, Packs};
 use self::room::Removable;
-use super::staging::hash_file_with;
+use super::file_hash::check_file;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::folder::{Dir, File, FolderError, Found, Kind, Properties, Space, Stat};
-use crate::hasher::Hasher;
 use crate::index::{Claims, IndexError, Reader};
 use crate::name::Name;
 use crate::owner::Ids;
@@ -685,9 +684,8 @@ impl HistoryStore {
     /// When the disk fails.
     pub fn open_verified(&self, content: ContentId) -> Result<HistoryObject, FolderError> {
         let Some(file) = self.open_object(content) else { return Ok(HistoryObject::Absent) };
-        let (actual, _) =
-            hash_file_with(&file, Hasher::like(content)).map_err(|error| self.failure(&error))?;
-        if actual == content {
+        let checked = check_file(&file, content).map_err(|error| self.failure(&error))?;
+        if checked.mismatch.is_none() {
             return Ok(HistoryObject::Intact(file));
         }
         if self.drop_damaged(content)? == Damage::Corruption {

@@ -39,6 +39,7 @@ pub mod chunks;
 mod costs;
 mod cut_copy;
 pub mod envelope;
+pub mod file_hash;
 pub mod history;
 pub(crate) mod live_file;
 pub mod machine;

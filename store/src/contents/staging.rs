@@ -11,10 +11,11 @@ use std::ops::Range;
 
 use rustix::io::Errno;
 
-use super::hasher::Hasher;
+use super::file_hash::{CheckedFile, check_file};
+use super::hasher::{Digest, Hasher};
 use super::live_file::copy;
 use super::machine::{PullFailure, PullKey};
-use super::{PIECE_BYTES, page_cache, remnants};
+use super::{page_cache, remnants};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::folder::{Dir, File, FolderError, free_bytes};
 use crate::name::Name;
@@ -73,17 +74,17 @@ pub fn recover(dir: &Dir) -> Result<Vec<Recovered>, FolderError> {
             remnants::set_aside(dir, &name)?;
         } else if let Some(content) = parse_staged(&name) {
             let file = dir.open_read(&name)?;
-            let (actual, size) = hash_file_with(&file, Hasher::like(content)).map_err(|_| {
+            let CheckedFile { size, mismatch } = check_file(&file, content).map_err(|_| {
                 FolderError::Other { path: dir.path().join(&name), errno: Errno::IO }
             })?;
-            let integrity = if actual == content {
-                Integrity::Intact
-            } else {
+            let integrity = if let Some(actual) = mismatch {
                 log::warn!(
                     "a staged file does not match its hash: content={content} found={actual}"
                 );
                 set_aside(dir, &name, actual)?;
                 Integrity::Foreign
+            } else {
+                Integrity::Intact
             };
             found.push(Recovered { content, size, integrity });
         }
@@ -92,7 +93,7 @@ pub fn recover(dir: &Dir) -> Result<Vec<Recovered>, FolderError> {
 }
 
 /// Renames a file that does not match its name to its own hash.
-fn set_aside(dir: &Dir, name: &Name, actual: ContentId) -> Result<(), FolderError> {
+fn set_aside(dir: &Dir, name: &Name, actual: Digest) -> Result<(), FolderError> {
     let aside = Name::new(format!("f.{actual}"));
     let aside = aside.map_err(|_| FolderError::Absent(dir.path().clone()))?;
     match dir.rename_no_replace(name, dir, &aside) {
@@ -105,30 +106,6 @@ fn set_aside(dir: &Dir, name: &Name, actual: ContentId) -> Result<(), FolderErro
 pub(crate) fn parse_staged(name: &Name) -> Option<ContentId> {
     let hex = name.as_bytes().strip_prefix(b"c.")?;
     ContentId::parse_hex(std::str::from_utf8(hex).ok()?)
-}
-
-/// Hashes a whole file, whatever its offset is.
-///
-/// # Errors
-/// When it cannot be read.
-pub fn hash_file(file: &File) -> std::io::Result<(ContentId, u64)> {
-    hash_file_with(file, Hasher::default())
-}
-
-/// The same for any kind of id.
-pub(crate) fn hash_file_with(file: &File, mut hasher: Hasher) -> std::io::Result<(ContentId, u64)> {
-    // A start may hash a hundred thousand small files.
-    let size = usize::try_from(file.stat()?.size).unwrap_or(PIECE_BYTES);
-    let mut buffer = vec![0; size.clamp(4096, PIECE_BYTES)];
-    let mut offset = 0;
-    loop {
-        let read = match file.read_at(&mut buffer, offset)? {
-            0 => return Ok((hasher.finish(), offset)),
-            read => read,
-        };
-        hasher.update(buffer.get(..read).unwrap_or_default());
-        offset += u64::try_from(read).unwrap_or_default();
-    }
 }
 
 /// The disk space that a partial file gets at its start.
@@ -405,15 +382,15 @@ impl Partial {
             other => return other,
         }
         let older = dir.open_read(name)?;
-        let (actual, _) = hash_file_with(&older, Hasher::like(content)).map_err(|error| {
+        let checked = check_file(&older, content).map_err(|error| {
             let errno = Errno::from_io_error(&error).unwrap_or(Errno::IO);
             FolderError::from_errno(dir.path().clone(), errno)
         })?;
-        if actual == content {
+        let Some(actual) = checked.mismatch else {
             dir.exchange(&self.name, dir, name)?;
             self.remove(dir);
             return Ok(());
-        }
+        };
         log::warn!(
             "an existing staged file did not match its hash: content={content} found={actual}"
         );
@@ -423,7 +400,7 @@ impl Partial {
 
     /// The hash of the bytes so far.
     pub(crate) fn content(&self) -> ContentId {
-        self.hasher.clone().finish()
+        self.hasher.clone().finish().into_id()
     }
 
     /// Removes it.
@@ -507,6 +484,7 @@ fn io_failure(error: &std::io::Error) -> PullFailure {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::contents::PIECE_BYTES;
 
     /// Fault 49: a sparse file does not fill the disk of a peer, and has the same bytes there.
     #[test]
@@ -533,9 +511,9 @@ mod tests {
         partial.write(&[0; 5]).unwrap();
         partial.sync().unwrap();
         let content = partial.publish(dir).unwrap();
-        assert_eq!(content, whole.finish());
+        assert_eq!(content, whole.finish().into_id());
         let file = open_staged(dir, content).unwrap();
-        assert_eq!(hash_file(&file).unwrap(), (content, size));
+        assert_eq!(check_file(&file, content).unwrap(), CheckedFile { size, mismatch: None });
         let held = home.path().join(format!("c.{content}")).metadata().unwrap().blocks() * 512;
         assert!(held <= 1024 * 1024, "{held} bytes for {size}");
     }

@@ -18,7 +18,7 @@ use crate::thinning::HistorySize;
 pub(crate) fn tree_id(bytes: &[u8]) -> ContentId {
     let mut hasher = Hasher::tree();
     hasher.update(bytes);
-    hasher.finish()
+    hasher.finish().into_id()
 }
 
 fn file_with(dir: &Dir, name: &str, bytes: &[u8]) -> File {

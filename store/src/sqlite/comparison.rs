@@ -105,7 +105,7 @@ impl Comparison {
         if old_pages == 0 {
             // Any connection could have made the new version out of an empty file.
             let changed = (1..=new_pages).filter(|it| *it != lock_page(page_bytes)).collect();
-            let former = Hasher::default().finish();
+            let former = ContentId::of(&[]);
             return Ok(Some(self.difference.insert(Difference {
                 changed,
                 former,
@@ -130,7 +130,7 @@ impl Comparison {
             let changed = std::mem::take(&mut self.changed);
             let is_successor =
                 is_successor(&|at| old_page(at).ok(), &|at| new_page(at).ok(), &changed);
-            let former = std::mem::take(&mut self.hasher).finish();
+            let former = std::mem::take(&mut self.hasher).finish().into_id();
             self.difference = Some(Difference { changed, former, is_successor });
         }
         Ok(self.difference.as_ref())

@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::hasher::Hasher;
+use crate::hasher::{ContentCheck, Hasher};
 
 /// Content up to this many bytes travels inside the log entry.
 pub const INLINE_BYTES_MAX: u64 = 32 * 1024;
@@ -15,12 +15,12 @@ pub const INLINE_BYTES_MAX: u64 = 32 * 1024;
 pub struct ContentId(pub [u8; 32]);
 
 impl ContentId {
-    /// The id of these bytes.
+    /// The id for these bytes as a new content. To ask whether they are a known one, use [`Self::names`].
     #[must_use]
     pub fn of(bytes: &[u8]) -> Self {
         let mut hasher = Hasher::default();
         hasher.update(bytes);
-        hasher.finish()
+        hasher.finish().into_id()
     }
 
     /// Whether it is the root of a [tree](crate::block_tree).
@@ -35,12 +35,20 @@ impl ContentId {
         (!self.is_tree()).then(|| self.to_string())
     }
 
+    /// Whether these bytes are this content.
+    #[must_use]
+    pub fn names(self, bytes: &[u8]) -> bool {
+        let mut check = ContentCheck::new(self);
+        check.update(bytes);
+        check.finish().is_ok()
+    }
+
     /// The id of these bytes that is of the same kind as this one.
     #[must_use]
     pub fn alike(self, bytes: &[u8]) -> Self {
         let mut hasher = Hasher::like(self);
         hasher.update(bytes);
-        hasher.finish()
+        hasher.finish().into_id()
     }
 
     /// Reads 64 hexadecimal digits.

@@ -49,7 +49,7 @@ pub fn fingerprint(bytes: &[u8], sibling: impl Fn(&Name) -> Option<Vec<u8>>) -> 
         for part in [&staged.mode.to_be_bytes()[..], &staged.flags.to_be_bytes(), staged.id, path] {
             hasher.update(part);
         }
-        Rest(&hasher.finish().0).number(8).unwrap_or_default()
+        Rest(&hasher.finish().into_id().0).number(8).unwrap_or_default()
     })?;
     // A sum, because a split index has its entries in another order.
     Some(hashes.into_iter().fold(0, u64::wrapping_add))

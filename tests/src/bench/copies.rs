@@ -218,7 +218,7 @@ fn bare_transfer(path: &Path, content: &[u8]) -> io::Result<Duration> {
         });
         let mut hasher = Hasher::default();
         hasher.update(content);
-        let sent = hasher.finish();
+        let sent = hasher.finish().into_id();
         for receiver in receivers {
             assert_eq!(receiver.join().expect("a thread")?, sent);
         }
@@ -236,5 +236,5 @@ fn receive(mut stream: TcpStream, path: &Path) -> io::Result<ContentId> {
     }
     file.sync_data()?;
     fs::rename(partial, path)?;
-    Ok(hasher.finish())
+    Ok(hasher.finish().into_id())
 }

@@ -125,7 +125,7 @@ fn read_file(path: &Path, metadata: &Metadata) -> io::Result<Kind> {
         }
         hash.update(&chunk[..count]);
     }
-    Ok(Kind::File { size: metadata.len(), sha256: hash.finish().0 })
+    Ok(Kind::File { size: metadata.len(), sha256: hash.finish().into_id().0 })
 }
 
 /// The first differences of two trees, in words.

@@ -44,7 +44,7 @@ fn hash_anew(bytes: &[u8]) -> ContentId {
     // A file of any size has a tree if it has taken the place of a patched one.
     let mut tree = Hasher::tree();
     tree.update(bytes);
-    TREES.with_borrow_mut(|trees| trees.insert(tree.finish(), content));
+    TREES.with_borrow_mut(|trees| trees.insert(tree.finish().into_id(), content));
     content
 }
 

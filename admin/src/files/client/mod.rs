@@ -183,7 +183,8 @@ impl Client {
             told(offset, size);
         }
         self.close_reading(opened.handle);
-        let actual = hasher.finish();
+        // The protocol names a SHA-256 here, also for a patched version.
+        let actual = hasher.finish().into_id();
         match opened.sha256 {
             Some(expected) if expected == actual => Ok(opened),
             expected => {

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use pickbox_types::content_id::ContentId;
 use pickbox_types::files::Index;
-use pickbox_types::hasher::Hasher;
+use pickbox_types::hasher::ContentCheck;
 use pickbox_types::name::RelPath;
 use pickbox_types::past::{
     At, CONTENT_PIECE_BYTES, ChangePage, ChangeQuery, ChangeScope, Depth, ForgottenFiles, Moment,
@@ -247,7 +247,8 @@ impl Client {
         content: ContentId,
         out: &mut dyn Write,
     ) -> Result<(), FileError> {
-        let (mut offset, mut hasher) = (0_u64, Hasher::like(content));
+        let mut check = ContentCheck::new(content);
+        let mut offset = 0_u64;
         while offset < size {
             let answer = self.ask_for_piece(&PastQuery::Content { content, size, offset })?;
             let data = self.bytes_after(&answer, CONTENT_PIECE_BYTES)?;
@@ -255,13 +256,13 @@ impl Client {
                 let text = format!("the data ended after {offset} of {size} bytes");
                 return Err(FileError::Damaged(text));
             }
-            hasher.update(&data);
+            check.update(&data);
             out.write_all(&data).map_err(FileError::Local)?;
             offset = offset.saturating_add(wide(data.len()));
         }
-        match hasher.finish() {
-            actual if actual == content => Ok(()),
-            actual => Err(FileError::Damaged(format!(
+        match check.finish() {
+            Ok(_) => Ok(()),
+            Err(actual) => Err(FileError::Damaged(format!(
                 "the version has the SHA-256 {content}, but the received data has {actual}"
             ))),
         }

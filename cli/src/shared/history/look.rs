@@ -182,7 +182,7 @@ impl PastFile {
         let mut counted =
             CountedWriter { out, bytes: 0, told: &mut |bytes| told(bytes, size), hasher };
         node.client.content(size, content, &mut counted)?;
-        let sha256 = Some(counted.hasher.map_or(content, Hasher::finish));
+        let sha256 = Some(counted.hasher.map_or(content, |hasher| hasher.finish().into_id()));
         Ok(Opened { handle: 0, size, version, index, sha256 })
     }
 }

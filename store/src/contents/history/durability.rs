@@ -2,7 +2,7 @@
 
 use super::{HistoryStore, names};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
-use crate::contents::staging::hash_file;
+use crate::contents::file_hash::check_file;
 use crate::folder::{Dir, FolderError, Found, Stat};
 use crate::name::Name;
 use crate::time::Time;
@@ -88,7 +88,7 @@ impl HistoryStore {
     ) -> Result<(), FolderError> {
         if stat.size <= INLINE_BYTES_MAX
             && let Some(known) = self.open_object(content)
-            && hash_file(&known).is_ok_and(|(found, _)| found == content)
+            && check_file(&known, content).is_ok_and(|checked| checked.mismatch.is_none())
             && known.touch().is_ok()
         {
             return Ok(());

@@ -289,7 +289,7 @@ impl ContentWorker {
     }
 
     fn pass_small(&mut self, content: ContentId, bytes: Option<&[u8]>) -> Done {
-        let Some(bytes) = bytes.filter(|bytes| ContentId::of(bytes) == content) else {
+        let Some(bytes) = bytes.filter(|bytes| content.names(bytes)) else {
             return Done::PullFailed {
                 pull: PullKey::Content(content),
                 reason: PullFailure::Mismatch,

@@ -180,7 +180,7 @@ impl ContentWorker {
         }
         let mut bytes = vec![0; usize::try_from(size).ok()?];
         served.read(&mut bytes, 0).inspect_err(|error| self.read_failed(content, error)).ok()?;
-        if ContentId::of(&bytes) != content {
+        if !content.names(&bytes) {
             self.verify(content);
             return None;
         }

@@ -7,7 +7,7 @@ use twox_hash::XxHash3_64;
 
 use super::content_reads::{CAT_PIECE_BYTES, ContentRange};
 use crate::folder::File;
-use crate::hasher::Hasher;
+use crate::hasher::ContentCheck;
 
 /// Pieces that one step hashes. All other work waits meanwhile.
 const STEP_PIECES: usize = 4;
@@ -27,7 +27,7 @@ pub(super) enum Checked {
 #[derive(Debug, Default)]
 pub(super) struct VersionCheck {
     sums: Vec<u64>,
-    hasher: Hasher,
+    check: Option<ContentCheck>,
     hashed_bytes: u64,
     is_proven: bool,
 }
@@ -52,16 +52,14 @@ impl VersionCheck {
 
     /// `None` if the file turns out not to have the content.
     fn step(&mut self, file: &File, range: ContentRange) -> Option<()> {
-        if self.hashed_bytes == 0 {
-            self.hasher = Hasher::like(range.content);
-        }
+        let check = self.check.get_or_insert_with(|| ContentCheck::new(range.content));
         for _ in 0..STEP_PIECES {
             let piece = ContentRange { offset: self.hashed_bytes, ..range }.read(file)?;
-            self.hasher.update(&piece);
+            check.update(&piece);
             self.sums.push(XxHash3_64::oneshot(&piece));
             self.hashed_bytes += CAT_PIECE_BYTES;
             if self.hashed_bytes >= range.size {
-                self.is_proven = std::mem::take(&mut self.hasher).finish() == range.content;
+                self.is_proven = self.check.take()?.finish().is_ok();
                 return self.is_proven.then_some(());
             }
         }

@@ -8,7 +8,7 @@ use rustix::io::Errno;
 
 use crate::content_id::ContentId;
 use crate::contents::ContentCommand;
-use crate::contents::staging::hash_file;
+use crate::contents::file_hash::FileIds;
 use crate::engine::disk::state_dir::{DISCARDED, names_in};
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::content_of_whole;
@@ -22,13 +22,12 @@ use crate::record::Body;
 /// Files that are checked for whether the folder still has a forgotten version of them. With more, the node waits.
 const UNPLACED_MAX: usize = 1_024;
 
-/// The content of a file. One that cannot be read may be a forgotten one, so that is an error.
-fn content_of(dir: &Dir, name: &Name) -> Result<ContentId, FolderError> {
-    let hashed = hash_file(&dir.open_read(name)?).map_err(|error| {
+/// The ids of a file. One that cannot be read may be a forgotten one, so that is an error.
+fn ids_of(dir: &Dir, name: &Name) -> Result<FileIds, FolderError> {
+    FileIds::of(&dir.open_read(name)?).map_err(|error| {
         let errno = Errno::from_io_error(&error).unwrap_or(Errno::IO);
         FolderError::from_errno(dir.path().join(name), errno)
-    });
-    Ok(hashed?.0)
+    })
 }
 
 impl Engine {
@@ -138,7 +137,7 @@ impl Engine {
                     directories.insert(path.join(&name));
                 } else if stat.kind == Kind::File
                     && sizes.contains(&stat.size)
-                    && self.index.is_forgotten(content_of(&dir, &name)?)?
+                    && ids_of(&dir, &name)?.find(|id| self.index.is_forgotten(id))?.is_some()
                 {
                     dir.unlink(&name)?;
                 }

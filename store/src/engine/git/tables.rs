@@ -9,7 +9,6 @@
 
 use super::reading::named;
 use crate::agreed::level::Level;
-use crate::content_id::ContentId;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::placed::LocalId;
@@ -86,6 +85,6 @@ impl Engine {
         let Body::File { content, .. } = body else { return Ok(Some(Vec::new())) };
         let path = self.path_of_row(directory)?;
         let bytes = path.and_then(|path| self.read_of_git(&path, &named(reftable::LIST)));
-        Ok(bytes.filter(|bytes| ContentId::of(bytes) == *content))
+        Ok(bytes.filter(|bytes| content.names(bytes)))
     }
 }

@@ -2,7 +2,6 @@
 
 use super::reading::{READ_BYTES_MAX, named};
 use crate::agreed::level::Level;
-use crate::content_id::ContentId;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::WaitReason;
 use crate::engine::outbound::wall_clock::wall_time;
@@ -62,7 +61,7 @@ impl Engine {
         let bytes = match new.inline.clone() {
             Some(bytes) => bytes,
             None => match self.read_of_git(&directory, &name) {
-                Some(bytes) if ContentId::of(&bytes) == *content => bytes,
+                Some(bytes) if content.names(&bytes) => bytes,
                 // git has replaced it since. Without a note, a mere refresh would count as a change.
                 Some(_) if self.is_replaced(id)? => {
                     self.pending.unqueue(id);

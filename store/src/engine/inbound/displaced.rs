@@ -43,7 +43,7 @@ pub(super) fn verifies(dir: &Dir, name: &Name, content: ContentId, size: u64) ->
         return true;
     }
     match dir.read_small(name, INLINE_BYTES_MAX) {
-        Ok((_, data)) => data.is_some_and(|data| ContentId::of(&data) == content),
+        Ok((_, data)) => data.is_some_and(|data| content.names(&data)),
         // If the daemon may not read it, its stat has to do, as for a large file.
         Err(error) => matches!(error, FolderError::Blocked { .. }),
     }
@@ -63,7 +63,7 @@ pub(super) fn stat_if_closed_with(
         return file.stat().ok();
     }
     let (stat, data) = dir.read_small_from(name, file, INLINE_BYTES_MAX).ok()?;
-    (ContentId::of(&data?) == content).then_some(stat)
+    content.names(&data?).then_some(stat)
 }
 
 /// Whether a displaced file was replaced because it could not be read.

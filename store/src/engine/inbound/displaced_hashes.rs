@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::content_id::ContentId;
 use crate::folder::{File, Stat};
-use crate::hasher::Hasher;
+use crate::hasher::ContentCheck;
 use crate::placed::LocalId;
 use crate::record::Body;
 
@@ -20,32 +21,47 @@ pub(super) struct DisplacedHashes(BTreeMap<LocalId, Begun>);
 struct Begun {
     stat: Stat,
     offset: u64,
-    hasher: Hasher,
+    checks: Vec<ContentCheck>,
 }
 
 /// The result of a step.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Hashed {
-    Whole(Body),
+    /// The file has one of the contents.
+    Known(Body),
+    /// It has none of them.
+    Unknown,
     /// Another step is needed.
     InPart,
     Unreadable,
 }
 
 impl DisplacedHashes {
-    /// Hashes the next part of a file. If its `stat` has changed, this starts over with `hasher`.
-    pub(super) fn step(&mut self, id: LocalId, file: &File, stat: Stat, hasher: Hasher) -> Hashed {
+    /// Compares the next part of a file with these contents. If its `stat` has changed, this starts over.
+    pub(super) fn step(
+        &mut self,
+        id: LocalId,
+        file: &File,
+        stat: Stat,
+        contents: &[ContentId],
+    ) -> Hashed {
         let begun = self.0.remove(&id).filter(|begun| begun.stat.same_to_ctime(&stat));
-        let mut begun = begun.unwrap_or(Begun { stat, offset: 0, hasher });
+        let mut begun = begun.unwrap_or_else(|| {
+            let checks = contents.iter().copied().map(ContentCheck::new).collect();
+            Begun { stat, offset: 0, checks }
+        });
         let (mut buffer, end) = (vec![0; PIECE_BYTES], begun.offset + STEP_BYTES);
         while begun.offset < end {
             match file.read_at(&mut buffer, begun.offset) {
                 Ok(0) => {
-                    let (size, content) = (begun.offset, begun.hasher.finish());
-                    return Hashed::Whole(Body::File { size, content });
+                    let found = begun.checks.into_iter().find_map(|check| check.finish().ok());
+                    let body = found.map(|content| Body::File { size: begun.offset, content });
+                    return body.map_or(Hashed::Unknown, Hashed::Known);
                 }
                 Ok(read) => {
-                    begun.hasher.update(buffer.get(..read).unwrap_or_default());
+                    for check in &mut begun.checks {
+                        check.update(buffer.get(..read).unwrap_or_default());
+                    }
                     begun.offset += u64::try_from(read).unwrap_or_default();
                 }
                 Err(_) => return Hashed::Unreadable,

@@ -10,8 +10,8 @@
 
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::UNREADABLE;
+use crate::contents::file_hash::hash_file;
 use crate::contents::history::{Displaced, OpenEntry, Stored};
-use crate::contents::staging::hash_file;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::inbound::displaced::{
@@ -21,12 +21,10 @@ use crate::engine::inbound::displaced::{
 use crate::engine::inbound::displaced_hashes::Hashed;
 use crate::engine::inbound::staged::file_of_staged;
 use crate::engine::mounts::saves::content_before_save;
-use crate::engine::outbound::transfers::large_content;
 use crate::engine::pending::reason::Quarantined;
 use crate::engine::sightings::attributes::AttributesUnknown;
 use crate::engine::state::Engine;
 use crate::folder::{Dir, FolderError, Found, Kind, Stat};
-use crate::hasher::Hasher;
 use crate::name::Name;
 use crate::placed::{LocalId, Placed, RowState, Seen};
 use crate::reconcile::Base;
@@ -366,10 +364,11 @@ impl Engine {
             .is_some_and(|it| it.body.is_some() && it.stat.same_content_hint(&stat));
         if stat.kind == Kind::File && !is_read {
             let file = self.disk.quarantine.open_read(&row.name).ok();
-            let Some((content, size)) = file.and_then(|file| hash_file(&file).ok()) else {
+            let Some((hash, size)) = file.and_then(|file| hash_file(&file).ok()) else {
                 return self.read_displaced(id, row, stat);
             };
-            row.seen = Some(self.seen(stat, Some(Body::File { size, content }), row.seen.as_ref()));
+            let body = Body::File { size, content: hash.into_id() };
+            row.seen = Some(self.seen(stat, Some(body), row.seen.as_ref()));
             self.set_row(id, Some(&row))?;
         }
         self.finish_displaced(id, &row)
@@ -499,12 +498,18 @@ impl Engine {
         let mut known = vec![base.view.body.clone()];
         known.extend(self.index.record(base.id)?.map(|record| record.body));
         known.retain(|body| matches!(body, Body::File { size, .. } if *size == stat.size));
+        known.dedup();
         let file = (!known.is_empty()).then(|| self.disk.quarantine.open_read(&row.name).ok());
-        let hasher =
-            known.first().and_then(large_content).map_or_else(Hasher::default, Hasher::like);
-        match file.flatten().map(|file| self.inbound.hashes.step(id, &file, stat, hasher)) {
+        let contents: Vec<_> = known
+            .iter()
+            .filter_map(|body| match body {
+                Body::File { content, .. } => Some(*content),
+                _ => None,
+            })
+            .collect();
+        match file.flatten().map(|file| self.inbound.hashes.step(id, &file, stat, &contents)) {
             Some(Hashed::InPart) => self.keep(id, Quarantined::Unexamined),
-            Some(Hashed::Whole(body)) if known.contains(&body) => {
+            Some(Hashed::Known(body)) if known.contains(&body) => {
                 self.record_content(id, row, stat, body)
             }
             _ => self.return_to_folder(id, row),

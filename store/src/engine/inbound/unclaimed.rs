@@ -4,7 +4,7 @@
 //! end first: by a late report about the former file, by a kill, or because the disk refused a step. Such a file gets
 //! a row without a base. The sweep of quarantine returns it to the folder, unless the log knows its content.
 
-use crate::contents::staging::hash_file;
+use crate::contents::file_hash::FileIds;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::displaced::{Writers, writers};
 use crate::engine::state::Engine;
@@ -55,9 +55,15 @@ impl Engine {
         let is_closed =
             stat.kind == Kind::File && writers(&self.disk.quarantine, &name) != Writers::Some;
         let file = is_closed.then(|| self.disk.quarantine.open_read(&name).ok()).flatten();
-        let body = file
-            .and_then(|file| hash_file(&file).ok())
-            .map(|(content, size)| Body::File { size, content });
+        let body = match file.and_then(|file| FileIds::of(&file).ok()) {
+            Some(ids) => {
+                let size = ids.size;
+                let known =
+                    ids.find(|content| self.is_content_known(&Body::File { size, content }))?;
+                Some(Body::File { size, content: known.unwrap_or(ids.sha256.into_id()) })
+            }
+            None => None,
+        };
         let (id, seen) = (self.rows.new_id(), Some(self.seen(stat, body, None)));
         self.pending.quarantine(id);
         self.set_row(

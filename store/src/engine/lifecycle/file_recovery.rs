@@ -8,8 +8,7 @@ use std::collections::BTreeMap;
 use pickbox_types::moment_scope::is_marker;
 
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
-use crate::contents::staging::hash_file;
-use crate::contents::staging::hash_file_with;
+use crate::contents::file_hash::FileIds;
 use crate::engine::databases::late_writes::parse_kept_wal;
 use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
@@ -18,7 +17,6 @@ use crate::engine::inbound::stage::return_whole;
 use crate::engine::inbound::staged::{content_of_whole, file_of_staged};
 use crate::engine::state::Engine;
 use crate::folder::{Kind, Stat, UNFINISHED_FILE};
-use crate::hasher::Hasher;
 use crate::name::Name;
 use crate::placed::{LocalId, Placed};
 use crate::record::{Body, FileId};
@@ -129,15 +127,13 @@ impl Engine {
     /// The id of a file in staging whose name has the start of one. It is its tree if that is what the name or the log has.
     fn hash_staged(&self, name: &Name, named: &str) -> Result<Option<ContentId>, Fatal> {
         let Ok(file) = self.disk.staging.open_read(name) else { return Ok(None) };
-        let Ok((content, size)) = hash_file(&file) else { return Ok(None) };
-        let is_named = |it: ContentId| it.to_string().get(..16) == Some(named);
-        if size <= INLINE_BYTES_MAX || is_named(content) {
-            return Ok(Some(content));
-        }
-        let Ok((tree, _)) = hash_file_with(&file, Hasher::tree()) else { return Ok(None) };
-        let is_tree =
-            is_named(tree) || self.is_content_known(&Body::File { size, content: tree })?;
-        Ok(Some(if is_tree { tree } else { content }))
+        let Ok(ids) = FileIds::of(&file) else { return Ok(None) };
+        let found = ids.find(|content| {
+            let is_named = content.to_string().get(..16) == Some(named);
+            let body = Body::File { size: ids.size, content };
+            Ok::<_, Fatal>(is_named || content.is_tree() && self.is_content_known(&body)?)
+        })?;
+        Ok(Some(found.unwrap_or(ids.sha256.into_id())))
     }
 
     pub(super) fn recover_quarantine(&mut self) -> Result<(), Fatal> {

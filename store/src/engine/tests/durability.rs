@@ -787,7 +787,7 @@ fn cat_all(fleet: &mut Fleet, at: usize, line: &VersionLine) -> ContentId {
         hasher.update(&piece.data);
         offset += len;
         if offset >= piece.size {
-            return hasher.finish();
+            return hasher.finish().into_id();
         }
     }
 }

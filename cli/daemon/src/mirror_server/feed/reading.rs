@@ -15,7 +15,6 @@ use pickbox_raft::core::ids::Index;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::contents::list_chunks;
 use pickbox_store::files::FileAnswer;
-use pickbox_store::hasher::Hasher;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{
     CONTENT_PIECE_BYTES, ChangeNote, ChangePage, ChangeQuery, ChangeScope, NotedPage, PastAnswer,
@@ -183,7 +182,7 @@ impl<'a> FeedReader<'a> {
             let (mut pieces, mut offset) = (Vec::new(), 0);
             let next = || {
                 let piece = self.unverified_piece(content, offset, pulse)?;
-                pieces.push(hash(&piece));
+                pieces.push(ContentId::of(&piece));
                 offset += PIECE_BYTES;
                 Ok(piece)
             };
@@ -235,11 +234,7 @@ impl<'a> FeedReader<'a> {
         self.caches.pieces.get(&expected, pulse, |pulse| {
             let piece = self.unverified_piece(content, offset, pulse)?;
             let bytes = piece.len();
-            if hash(&piece) == expected {
-                Ok((piece, bytes))
-            } else {
-                Err(FeedRefusal::Unavailable)
-            }
+            if expected.names(&piece) { Ok((piece, bytes)) } else { Err(FeedRefusal::Unavailable) }
         })
     }
 
@@ -277,12 +272,6 @@ impl<F: FnMut() -> Result<Vec<u8>, FeedRefusal>> Read for Pieces<F> {
 /// A number as a position in a slice.
 pub(super) fn position(number: u64) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
-}
-
-fn hash(bytes: &[u8]) -> ContentId {
-    let mut hasher = Hasher::default();
-    hasher.update(bytes);
-    hasher.finish()
 }
 
 fn entry_bytes(item: &(RelPath, PastEntry)) -> usize {

@@ -446,7 +446,7 @@ impl Engine {
             return Ok(Some(data.to_vec()));
         }
         match self.dir(row.parent).and_then(|dir| dir.read_small(&row.name, INLINE_BYTES_MAX)) {
-            Ok((_, Some(data))) if ContentId::of(&data) == content => Ok(Some(data)),
+            Ok((_, Some(data))) if content.names(&data) => Ok(Some(data)),
             Ok((stat, Some(data)))
                 if self.suspects_rot_in_change((id, row), &stat, ContentId::of(&data))? =>
             {

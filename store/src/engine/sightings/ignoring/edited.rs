@@ -43,7 +43,7 @@ impl Engine {
             return Some(Rules::parse(bytes));
         }
         let (_, bytes) = self.dir(row.parent).ok()?.read_small(&row.name, IGNORE_BYTES_MAX).ok()?;
-        bytes.filter(|bytes| ContentId::of(bytes) == content).map(|bytes| Rules::parse(&bytes))
+        bytes.filter(|bytes| content.names(bytes)).map(|bytes| Rules::parse(&bytes))
     }
 
     /// The rules of an ignore file that the log does not have yet.

@@ -8,8 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pickbox_types::sqlite::SideFile;
 
 use crate::agreed::Touched;
-use crate::content_id::ContentId;
-use crate::contents::staging::hash_file;
+use crate::contents::file_hash::hash_file;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason, or_waits};
 use crate::engine::sightings::ignoring::copies::{self, BYTES_MAX, Readers};
@@ -19,6 +18,7 @@ use crate::engine::sightings::ignoring::pins::Home;
 use crate::engine::sightings::ignoring::trails::{EntryKey, Stamp, Trail};
 use crate::engine::state::Engine;
 use crate::folder::{Dir, Found, Kind, Stat};
+use crate::hasher::Digest;
 use crate::name::{Name, RelPath};
 use crate::op::{Change, Note, Op};
 use crate::placed::LocalId;
@@ -307,7 +307,7 @@ impl Engine {
 }
 
 /// The hash of a regular file that is small enough to have been copied.
-fn hash_of(dir: &Dir, name: &Name) -> Option<ContentId> {
+fn hash_of(dir: &Dir, name: &Name) -> Option<Digest> {
     if !dir.look(name).is_surely(|stat| stat.kind == Kind::File && stat.size <= BYTES_MAX) {
         return None;
     }

@@ -8,7 +8,7 @@ use crate::content_id::ContentId;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::folder::File;
-use crate::hasher::Hasher;
+use crate::hasher::ContentCheck;
 use crate::name::{Name, RelPath};
 use crate::placed::Placed;
 
@@ -33,7 +33,7 @@ struct Copying {
     from: File,
     to: File,
     done: u64,
-    hasher: Hasher,
+    check: ContentCheck,
 }
 
 /// The versions that are still to be copied.
@@ -50,7 +50,7 @@ impl Copying {
         let mut piece = vec![0; usize::try_from(length).map_err(std::io::Error::other)?];
         self.from.read_exact_at(&mut piece, self.done)?;
         self.to.write_all_at(&piece, self.done)?;
-        self.hasher.update(&piece);
+        self.check.update(&piece);
         self.done += length;
         Ok(())
     }
@@ -88,8 +88,7 @@ impl Engine {
                 continue;
             }
             let (staged, content) = (Name::made(STAGED.to_owned()), copying.version.content);
-            let is_wanted =
-                copying.hasher.finish() == content && !self.index.is_forgotten(content)?;
+            let is_wanted = copying.check.finish().is_ok() && !self.index.is_forgotten(content)?;
             if !is_wanted || !self.keep_in_history(&staged, content) {
                 drop(self.disk.staging.unlink(&staged));
             }
@@ -104,6 +103,6 @@ impl Engine {
             version.path.split().filter(|_| has_room && !history.has(version.content))?;
         let from = self.disk.folder.dir(&directory).ok()?.open_read(&name).ok()?;
         let to = self.disk.staging.create_anew(&Name::made(STAGED.to_owned())).ok()?;
-        Some(Copying { hasher: Hasher::like(version.content), version, from, to, done: 0 })
+        Some(Copying { check: ContentCheck::new(version.content), version, from, to, done: 0 })
     }
 }

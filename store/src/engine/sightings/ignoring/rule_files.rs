@@ -138,7 +138,7 @@ impl Engine {
         let rules = Arc::new(if size > IGNORE_BYTES_MAX {
             Rules::too_long()
         } else {
-            let inline = inline.filter(|bytes| ContentId::of(bytes) == content).map(<[u8]>::to_vec);
+            let inline = inline.filter(|bytes| content.names(bytes)).map(<[u8]>::to_vec);
             let text = match inline {
                 Some(text) => Some(text),
                 None => self.find_rule_bytes(id, content)?,
@@ -171,7 +171,7 @@ impl Engine {
         if let Some(bytes) = self.inbound.incoming.get(id, content) {
             return Ok(Some(bytes.into_owned()));
         }
-        let is_it = |bytes: &Vec<u8>| ContentId::of(bytes) == content;
+        let is_it = |bytes: &Vec<u8>| content.names(bytes);
         let whole = whole_name(content);
         let staged =
             self.disk.staging.read_small(&whole, INLINE_BYTES_MAX).ok().and_then(|read| read.1);
@@ -194,7 +194,7 @@ impl Engine {
     pub(super) fn kept_rule_bytes(&self, content: ContentId) -> Option<Vec<u8>> {
         let (history, bytes_max) = (&self.disk.history, usize::try_from(INLINE_BYTES_MAX).ok()?);
         let object = history.open_object(content).and_then(|file| file.read_up_to(bytes_max).ok());
-        object.or_else(|| history.read_packed(content)).filter(|it| ContentId::of(it) == content)
+        object.or_else(|| history.read_packed(content)).filter(|it| content.names(it))
     }
 
     /// Tries again to send the rules to the watcher, and to get the contents of ignore files that are not here.
