@@ -7,7 +7,7 @@ use pickbox_types::service_lag::{
 use pickbox_types::writers::WriterStatus;
 
 use crate::report::node_report::{NodeReport, Reached};
-use crate::report::problems::{Problem, ProblemKind, of_cuts};
+use crate::report::problems::{Problem, ProblemKind, WriterDisk, of_cuts, of_size};
 use crate::report::status::StatusReport;
 
 impl StatusReport {
@@ -29,6 +29,9 @@ impl StatusReport {
 
 fn judge(status: &mut WriterStatus, nodes: &[NodeReport]) -> Vec<Problem> {
     let writer = nodes.iter().find(|node| node.node_id == status.writer);
+    let history = writer.and_then(|node| node.vitals.as_ref()?.history.as_ref());
+    let has_reflinks = history.is_some_and(|history| history.has_reflinks);
+    let disk = if has_reflinks { WriterDisk::WithReflinks } else { WriterDisk::Plain };
     let writer = writer.and_then(|node| progress(node, status)).filter(|it| it.writer.is_some());
     if let Some(ServiceProgress { lag_ms, writer: Some(writer), .. }) = writer {
         (status.unsent_ms, status.cuts) = (Some(*lag_ms), writer.cuts.clone());
@@ -52,10 +55,11 @@ fn judge(status: &mut WriterStatus, nodes: &[NodeReport]) -> Vec<Problem> {
         }
     }
     if let Some(writer) = writer.filter(|it| it.is_problem()) {
-        problems = vec![slow_writer(status, writer.lag_ms)];
+        problems =
+            vec![of_size(status, disk).unwrap_or_else(|| slow_writer(status, writer.lag_ms))];
     }
     problems.extend(writer.and_then(|it| open_files(status, it.writer.as_ref()?)));
-    problems.extend(of_cuts(status));
+    problems.extend(of_cuts(status, disk));
     problems
 }
 
@@ -90,10 +94,10 @@ fn slow_standby(status: &WriterStatus, node: &str, lag_ms: u64) -> Problem {
 
 fn slow_writer(status: &WriterStatus, lag_ms: u64) -> Problem {
     let WriterStatus { directory, writer, .. } = status;
-    let behind = behind_words(lag_ms);
+    let seconds = lag_ms / 1_000;
     let text = format!(
-        "the writer {writer} {behind} with sending the changes of the service in {directory}, so a takeover would lose \
-         them: `pickbox status` there shows what they wait for"
+        "the writer {writer} is {seconds} s behind with sending the changes of the service in {directory}, so a takeover \
+         would lose them: `pickbox status` there shows what they wait for"
     );
     Problem::new(ProblemKind::ServiceLagging, writer, text)
 }
@@ -178,6 +182,18 @@ mod tests {
                 blamed
             );
         }
+    }
+
+    #[test]
+    fn a_service_that_has_outgrown_its_cuts_is_told_the_cause_and_no_other_file_system() {
+        let cuts = CutStatus { files: vec!["table".to_owned()], ..CutStatus::default() };
+        let writer = WriterProgress { cuts: Some(cuts), ..WriterProgress::default() };
+        let report = report_with(CutMode::On, LONG_LAG_MS, writer);
+        let [problem] = &report.reasons[..] else { panic!("{:?}", report.reasons) };
+        assert_eq!(problem.kind, ProblemKind::ServiceLagging);
+        assert_eq!(problem.detail.as_deref(), Some("table"));
+        assert!(problem.text.contains("has outgrown its cuts") && problem.text.contains("memory"));
+        assert!(!problem.text.contains("XFS"));
     }
 
     #[test]

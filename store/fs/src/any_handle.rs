@@ -284,6 +284,14 @@ impl FileHandle {
         }
     }
 
+    /// The processor time of this thread so far. Simulated calls take none.
+    pub(super) fn processor_time(&self) -> Duration {
+        match self {
+            Self::Kernel(handle) => handle.processor_time(),
+            Self::Simulated(_) => Duration::ZERO,
+        }
+    }
+
     /// No simulated program can wait for a lease.
     pub(super) fn hold_lease(&self) -> bool {
         matches!(self, Self::Kernel(handle) if handle.hold_lease())

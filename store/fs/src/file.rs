@@ -1,6 +1,7 @@
 //! An open regular file. All operations go to this inode, whatever happened to its name.
 
 use std::io::{self, ErrorKind};
+use std::time::Duration;
 
 use rustix::io::Errno;
 
@@ -232,6 +233,14 @@ impl File {
     #[must_use]
     pub fn clone_from(&self, source: &Self) -> bool {
         self.handle.clone_from(&source.handle).is_ok()
+    }
+
+    /// Clones like [`Self::clone_from`], and returns the processor time that this took. That time grows with the extents
+    /// of `source`, and does not depend on how busy the host is.
+    #[must_use]
+    pub fn timed_clone_from(&self, source: &Self) -> Option<Duration> {
+        let before = self.handle.processor_time();
+        self.clone_from(source).then(|| self.handle.processor_time().saturating_sub(before))
     }
 
     /// Whether a program has it open for writing; `None` if only a lease could tell.

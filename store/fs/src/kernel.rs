@@ -481,6 +481,13 @@ impl FileHandle {
     }
 
     /// Makes this file share the blocks of another.
+    /// The processor time of this thread so far.
+    #[expect(clippy::unused_self, reason = "a simulated file has a clock of its own")]
+    pub(super) fn processor_time(&self) -> Duration {
+        let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
+        Duration::try_from(time).unwrap_or_default()
+    }
+
     pub(super) fn clone_from(&self, source: &Self) -> Result<()> {
         rustix::fs::ioctl_ficlone(&self.0, &source.0)
     }

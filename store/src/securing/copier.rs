@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use super::secured::{Obstacle, StagedCopy};
 use crate::content_id::ContentId;
@@ -10,7 +11,7 @@ use crate::contents::CutCopy;
 use crate::contents::live_file::slice_of;
 use crate::contents::staging::fits;
 use crate::folder::{Dir, File, free_bytes};
-use crate::hasher::Hasher;
+use crate::hasher::ContentCheck;
 use crate::name::Name;
 use crate::patches::{Tree, each_block};
 
@@ -96,17 +97,19 @@ impl Copier {
         Ok(())
     }
 
-    pub(super) fn hash(
+    /// Whether the first `size` bytes of a file are a content.
+    pub(super) fn has_content(
         &mut self,
         file: &File,
         size: u64,
-        mut hasher: Hasher,
-    ) -> Result<ContentId, Obstacle> {
+        content: ContentId,
+    ) -> Result<bool, Obstacle> {
+        let mut check = ContentCheck::new(content);
         self.read(file, 0..size, |piece, _| {
-            hasher.update(piece);
+            check.update(piece);
             Ok(())
         })?;
-        Ok(hasher.finish())
+        Ok(check.finish().is_ok())
     }
 
     /// Visits the blocks among the first `size` bytes of a file that differ from a tree.
@@ -158,7 +161,25 @@ impl Copier {
         Ok((numbers, copy))
     }
 
-    /// Clones or copies the first `size` bytes of a file. Overwriting a `former` copy is quicker than filling a new one.
+    /// Clones the first `size` bytes of a file, and returns the processor time of that too. `None` if the file is small,
+    /// or cannot be cloned.
+    pub(super) fn clone_file(
+        &mut self,
+        file: &File,
+        size: u64,
+    ) -> Result<Option<(StagedCopy, Duration)>, Obstacle> {
+        if size < CLONED_BYTES_MIN {
+            return Ok(None);
+        }
+        let mut copy = self.create()?;
+        let target = copy.open()?;
+        let Some(clone_time) = target.timed_clone_from(file) else { return Ok(None) };
+        target.resize(size)?;
+        copy.stat = target.stat()?;
+        Ok(Some((copy, clone_time)))
+    }
+
+    /// Copies the first `size` bytes of a file. Overwriting a `former` copy is quicker than filling a new one.
     pub(super) fn copy(
         &mut self,
         file: &File,
@@ -166,20 +187,8 @@ impl Copier {
         former: Option<StagedCopy>,
     ) -> Result<StagedCopy, Obstacle> {
         let mut copy = former.map_or_else(|| self.create(), Ok)?;
-        let target = copy.open()?;
-        if copy.stat.size == 0 && size >= CLONED_BYTES_MIN && target.clone_from(file) {
-            target.resize(size)?;
-            copy.stat = target.stat()?;
-        } else {
-            self.update(&mut copy, file, size, 0..size)?;
-        }
+        self.update(&mut copy, file, size, 0..size)?;
         Ok(copy)
-    }
-
-    /// The same without a clone.
-    pub(super) fn copy_bytes(&mut self, file: &File, size: u64) -> Result<StagedCopy, Obstacle> {
-        let mut copy = self.create()?;
-        self.update(&mut copy, file, size, 0..size).map(|()| copy)
     }
 
     pub(super) fn create(&mut self) -> Result<StagedCopy, Obstacle> {

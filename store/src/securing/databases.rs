@@ -51,7 +51,7 @@ impl Securer {
         }
         self.done.stillness.extend(stillness);
         // A clone would stop its readers too, and for ever longer, because each one splits the file into more extents.
-        secured.bytes = SecuredBytes::Copy(self.copier.copy_bytes(file, secured.stat.size)?);
+        secured.bytes = SecuredBytes::Copy(self.copier.copy(file, secured.stat.size, None)?);
         Ok(Some(secured))
     }
 
@@ -66,7 +66,11 @@ impl Securer {
             Recovery::Impossible => return Err(Obstacle::BusyDatabase),
             Recovery::Nothing => {}
             Recovery::Apply(kind, side) => {
-                let copy = self.copier.copy(&side, side.stat()?.size, None)?;
+                let length = side.stat()?.size;
+                let copy = match self.copier.clone_file(&side, length)? {
+                    Some((clone, _)) => clone,
+                    None => self.copier.copy(&side, length, None)?,
+                };
                 secured.remainder = Some(Box::new(Remainder::Recover(kind, copy)));
                 if kind == SideFile::Journal {
                     // The commit need not write to the file again.

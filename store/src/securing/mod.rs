@@ -3,6 +3,7 @@
 //! A job runs before the pause, to save work in it, or in the pause. `docs/internals/decisions/cuts.md` has the table of what is
 //! done when.
 
+mod cloning;
 mod copier;
 mod databases;
 mod patching;
@@ -12,6 +13,7 @@ mod tests;
 
 use std::time::Duration;
 
+pub(crate) use self::cloning::{COMPARED_BYTES_MAX, CloneFacts, Cloning, FragmentedFiles, Reading};
 pub(crate) use self::copier::{COMPARED_PER_COPIED, Copier};
 use self::patching::Compared;
 pub(crate) use self::patching::PatchStart;
@@ -21,7 +23,6 @@ use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::cuts::WriteAccess;
 use crate::cuts::open::{IoMode, OpenFile};
 use crate::folder::{Dir, File, Folder, Stat};
-use crate::hasher::Hasher;
 use crate::ignored::is_ignore_file;
 use crate::lease::Lease;
 use crate::name::{Name, RelPath};
@@ -51,6 +52,7 @@ pub(crate) enum Method {
 pub(crate) struct FileOrder {
     pub(crate) path: RelPath,
     pub(crate) method: Method,
+    pub(crate) cloning: Cloning,
     /// What the service can do to it.
     pub(crate) open: Option<OpenFile>,
     /// A content of the log that it probably has.
@@ -62,6 +64,14 @@ pub(crate) struct FileOrder {
 }
 
 impl FileOrder {
+    fn prefers_clone(&self) -> bool {
+        self.cloning == Cloning::Preferred
+    }
+
+    fn reading(&self) -> Reading {
+        if self.patch.is_some() { Reading::Compare } else { Reading::Copy }
+    }
+
     fn has_other_writer(&self, file: &File) -> bool {
         self.open.is_none() && file.writers() == Some(Lease::Busy)
     }
@@ -116,7 +126,7 @@ pub(crate) struct Securer {
     pub(crate) folder: Folder,
     pub(crate) copier: Copier,
     pub(crate) round: Round,
-    pub(crate) has_reflinks: bool,
+    pub(crate) fragmented: FragmentedFiles,
     /// Further small files are copied like large ones.
     pub(crate) memory_left: u64,
     pub(crate) done: JobResult,
@@ -204,8 +214,9 @@ impl Securer {
         };
         // The comparison of a file that is patched answers that too.
         let former = order.patch.as_ref().and_then(|it| it.former.as_ref()).map(|it| it.version);
-        let is_compared =
-            former == order.expected && !self.has_reflinks && order.method != Method::CopyInPause;
+        let is_compared = former == order.expected
+            && !order.prefers_clone()
+            && order.method != Method::CopyInPause;
         if !is_compared && self.is_as_expected(order, file, stat.size)? {
             return Ok(Some(secured));
         }
@@ -256,7 +267,7 @@ impl Securer {
         // A sync does not wait for a write that is under way, whose end raises no event.
         let is_synchronous = order.open.is_none_or(|it| it.io == IoMode::Synchronous);
         let syncs = self.round != Round::Pause
-            && (is_mapped || is_large && (self.has_reflinks || is_synchronous && !is_racy));
+            && (is_mapped || is_large && (order.prefers_clone() || is_synchronous && !is_racy));
         if syncs {
             source.file.sync_data()?;
         }
@@ -278,18 +289,25 @@ impl Securer {
         let Some(expected) = order.expected.filter(|_| may_hash) else { return Ok(false) };
         let compared =
             order.patch.as_ref().and_then(|it| self.has_version(it, expected, file, size));
-        compared.unwrap_or_else(|| {
-            Ok(self.copier.hash(file, size, Hasher::like(expected))? == expected)
-        })
+        compared.unwrap_or_else(|| self.copier.has_content(file, size, expected))
     }
 
+    /// Clones or copies a whole file.
     fn copy(
         &mut self,
         order: &mut FileOrder,
         file: &File,
         size: u64,
     ) -> Result<StagedCopy, Obstacle> {
-        let former = if self.has_reflinks { None } else { order.take_copy() };
-        self.copier.copy(file, size, former)
+        // A file that is usually compared gets here only for its first version, and one clone does it no harm.
+        if matches!(order.cloning, Cloning::Preferred | Cloning::Needless)
+            && let Some((copy, clone_time)) = self.copier.clone_file(file, size)?
+        {
+            if order.reading().beats_clone(size, clone_time) {
+                self.fragmented.insert(file.stat()?.ino);
+            }
+            return Ok(copy);
+        }
+        self.copier.copy(file, size, order.take_copy())
     }
 }

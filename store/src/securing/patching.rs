@@ -56,7 +56,8 @@ impl Securer {
         size: u64,
     ) -> Result<Compared, Obstacle> {
         let is_paused = self.round == Round::Pause;
-        let Some(start) = order.patch.as_mut().filter(|_| !self.has_reflinks) else {
+        let prefers_clone = order.prefers_clone();
+        let Some(start) = order.patch.as_mut().filter(|_| !prefers_clone) else {
             return Ok(Compared::Afterwards);
         };
         let former = match &start.former {

@@ -7,6 +7,7 @@ use rustix::io::Errno;
 
 use super::Copier;
 use super::patching::{MadePatch, PatchStart};
+use crate::background::Background;
 use crate::content_id::INLINE_BYTES_MAX;
 use crate::contents::CutCopy;
 use crate::contents::PIECE_BYTES;
@@ -17,6 +18,9 @@ use crate::patches::ChangedBlocks;
 use crate::sqlite::files::DatabaseStamp;
 use crate::sqlite::paused::apply_side_file;
 use crate::sqlite::{DatabaseHeader, SideFile};
+
+/// Freeing a larger copy takes so long that it must not hold up the engine, which renews the service's lock.
+const FREED_AT_ONCE_BYTES_MAX: u64 = 8 << 20;
 
 /// Why a file is not secured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,9 +81,15 @@ impl StagedCopy {
 
 impl Drop for StagedCopy {
     fn drop(&mut self) {
-        // The next start removes it otherwise.
+        // The kernel frees the blocks and pages of a file when its last name and its last descriptor are gone.
+        let is_large = self.stat.size > FREED_AT_ONCE_BYTES_MAX;
+        let descriptor = if is_large { self.open().ok() } else { None };
         if let CutCopy::Staged(name) = &self.place {
+            // The next start removes it otherwise.
             _ = self.staging.unlink(name);
+        }
+        if let Some(file) = descriptor {
+            drop(Background::start(move || drop(file)));
         }
     }
 }

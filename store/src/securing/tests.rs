@@ -37,7 +37,7 @@ impl Rig {
                 folder,
                 copier,
                 round,
-                has_reflinks: false,
+                fragmented: FragmentedFiles::default(),
                 memory_left: 0,
                 done: JobResult::default(),
             }
@@ -45,6 +45,7 @@ impl Rig {
         let order = |earlier| FileOrder {
             path: RelPath::new("f").unwrap(),
             method,
+            cloning: Cloning::Unsupported,
             open: Some(WriteAccess::Appends.into()),
             expected: None,
             patch: None,

@@ -3,6 +3,7 @@
 //! The supervisor pauses, and the daemon decides when. This module has what they say to each other.
 
 pub mod doubts;
+pub mod growth;
 pub mod limit;
 pub mod marks;
 pub mod open;
@@ -127,8 +128,17 @@ pub struct CutStatus {
     pub longest_pause_us: u64,
     /// What the admin has to know.
     pub trouble: Option<CutTrouble>,
-    /// The first of the files that cause it.
+    /// The first of the files that cause it. Without trouble, they are those that have [outgrown](Self::has_outgrown)
+    /// the cuts.
     pub files: Vec<String>,
+}
+
+impl CutStatus {
+    /// Whether cuts succeed, but are too rare because of the size of the changed files.
+    #[must_use]
+    pub fn has_outgrown(&self) -> bool {
+        self.trouble.is_none() && !self.files.is_empty()
+    }
 }
 
 /// Why cuts are late, have stopped, or do not cover all changes.

@@ -2,6 +2,7 @@
 
 use pickbox_types::cuts::{CutMode, CutTrouble, STALE_CUT_MS};
 use pickbox_types::kept_cuts::PinnedCut;
+use pickbox_types::service_lag::PROMISED_LAG_MS;
 use pickbox_types::services::ServiceRecord;
 use pickbox_types::writers::WriterStatus;
 
@@ -11,19 +12,64 @@ use crate::report::service_words::mass_change_words;
 /// A process outside the service can keep its cuts from succeeding. From this lag on, its problem says how old they are.
 const LATE_MS: u64 = 10_000;
 
-/// All of them, still without their directory.
-pub(in crate::report) fn of_cuts(status: &WriterStatus) -> impl Iterator<Item = Problem> {
-    of_writer(status).into_iter().chain(status.pinned_cuts.iter().map(|it| of_pin(status, it)))
+/// The file system of a writer, as far as the remedy for long pauses depends on it.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::report) enum WriterDisk {
+    /// Such as XFS and Btrfs.
+    WithReflinks,
+    /// Such as ext4, or one that is not known.
+    Plain,
 }
 
-fn of_writer(status: &WriterStatus) -> Option<Problem> {
+impl WriterDisk {
+    /// It follows a sentence that says that the changed files take too long.
+    fn remedy(self) -> &'static str {
+        match self {
+            Self::WithReflinks => {
+                ", and too fragmented to be cloned: add caches and text logs to .pickboxignore, or use the database's own \
+                 replication. Defragmenting the files helps only until they have had many scattered writes again"
+            }
+            Self::Plain => {
+                ": give the host enough memory to cache them, add caches and text logs to .pickboxignore, or use the \
+                 database's own replication"
+            }
+        }
+    }
+}
+
+/// All of them, still without their directory.
+pub(in crate::report) fn of_cuts(
+    status: &WriterStatus,
+    disk: WriterDisk,
+) -> impl Iterator<Item = Problem> {
+    of_writer(status, disk)
+        .into_iter()
+        .chain(status.pinned_cuts.iter().map(|it| of_pin(status, it)))
+}
+
+/// The problem of a service that has outgrown its cuts.
+pub(in crate::report) fn of_size(status: &WriterStatus, disk: WriterDisk) -> Option<Problem> {
+    let cuts = status.cuts.as_ref().filter(|cuts| cuts.has_outgrown())?;
+    let text = format!(
+        "the service in {} has outgrown its cuts, so a crash of {} can lose more than {} s of writes. Its changed files \
+         are too large for short pauses{}",
+        status.directory,
+        status.writer,
+        PROMISED_LAG_MS / 1_000,
+        disk.remedy()
+    );
+    let problem = Problem::new(ProblemKind::ServiceLagging, &status.writer, text);
+    Some(problem.with_detail(Some(cuts.files.join(", "))))
+}
+
+fn of_writer(status: &WriterStatus, disk: WriterDisk) -> Option<Problem> {
     let WriterStatus { directory, writer, cuts, .. } = status;
     let (kind, text) = match (status.cut_mode()?, cuts.as_ref().and_then(|it| it.trouble)) {
         (CutMode::Failed, trouble) => {
             let text = format!(
                 "the service in {directory} is replicated file by file for as long as it overwrites only its SQLite \
                  database. Its cuts kept failing{}",
-                cause_and_remedy(trouble)
+                cause_and_remedy(trouble, disk)
             );
             (ProblemKind::CutsFailed, text)
         }
@@ -39,7 +85,7 @@ fn of_writer(status: &WriterStatus) -> Option<Problem> {
             let text = format!(
                 "the service in {directory} is not being replicated: {}. Its cuts keep failing{}",
                 age_words(status),
-                cause_and_remedy(trouble)
+                cause_and_remedy(trouble, disk)
             );
             (ProblemKind::CutsFailed, text)
         }
@@ -80,11 +126,14 @@ fn age_words(status: &WriterStatus) -> String {
     format!("its last cut is {seconds} s old, {takeover}")
 }
 
-fn cause_and_remedy(trouble: Option<CutTrouble>) -> &'static str {
-    match trouble {
+fn cause_and_remedy(trouble: Option<CutTrouble>, disk: WriterDisk) -> String {
+    let words = match trouble {
         Some(CutTrouble::TooSlow) => {
-            ", because the changed files cannot be copied within the longest pause: put the folder on XFS or Btrfs, \
-             raise --max-pause, add its caches and text logs to .pickboxignore, or use the database's own replication"
+            return format!(
+                ", because the changed files cannot be copied within the longest pause. If the service can bear longer \
+                 pauses, raise --max-pause. Otherwise the files are too large{}",
+                disk.remedy()
+            );
         }
         Some(CutTrouble::NoPause) => {
             ", because it could not be paused in time: read the messages of `pickbox own` on that host, and raise \
@@ -102,7 +151,8 @@ fn cause_and_remedy(trouble: Option<CutTrouble>) -> &'static str {
              service, or pass --no-cuts to `pickbox own` if the service has only SQLite databases and uploads"
         }
         Some(CutTrouble::NoRoom) | None => ": find the cause in the daemon's log on that host",
-    }
+    };
+    words.to_owned()
 }
 
 fn of_pin(status: &WriterStatus, pin: &PinnedCut) -> Problem {

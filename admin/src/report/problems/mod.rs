@@ -16,7 +16,7 @@ use std::fmt;
 pub use pickbox_types::problem_kind::ProblemKind;
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::cuts::of_cuts;
+pub(super) use self::cuts::{WriterDisk, of_cuts, of_size};
 pub use self::hooks::{of_hook, of_hooks};
 pub(super) use self::members::of_members;
 pub use self::mirrors::of_mirrors;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use pickbox_admin::services::PAUSE_ANSWER_MAX;
 use pickbox_host::text::output::say;
@@ -38,6 +38,8 @@ pub(super) struct PauseResult {
 pub(super) struct Reach {
     run: SharedRun,
     limit: PauseLimit,
+    /// The origin of the limit's clock.
+    began: Instant,
     census: Census,
     open_files: OpenFileCache,
     resumer: Option<Resumer>,
@@ -53,6 +55,7 @@ impl Reach {
         Self {
             run,
             limit,
+            began: clock::now(),
             census: Census::new(place),
             open_files: OpenFileCache::default(),
             resumer: None,
@@ -92,7 +95,8 @@ impl Reach {
         let was_complete = self.census.was_complete(&run.extent.unwrap_or_default());
         let is_whole = is_whole && was_complete && self.run.lock().starts == run.starts;
         let before = self.pause_max();
-        self.limit.paused(length.as_millis().try_into().unwrap_or(u64::MAX), is_whole);
+        let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        self.limit.paused(ms(length), is_whole, ms(start.duration_since(self.began)));
         if self.pause_max() > before {
             say(format_args!(
                 "pickbox: the cuts of the service need longer pauses, so these may now last up to {} s. To set a \

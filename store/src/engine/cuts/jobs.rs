@@ -12,6 +12,7 @@ use super::service::{Interruption, Phase, ServiceCuts};
 use super::step::Step;
 use super::view::Condition;
 use crate::cuts::WriteAccess;
+use crate::cuts::growth::SERVICE_BYTES_MAX;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::transfers::{content_of, large_content};
 use crate::folder::{Folder, FolderError};
@@ -20,7 +21,8 @@ use crate::name::RelPath;
 use crate::patches::PATCHED_BYTES_MAX;
 use crate::rules::OpenFiles;
 use crate::securing::{
-    Copier, FileOrder, JobResult, Method, Obstacle, PatchStart, Round, SecuredBytes, Securer, Trust,
+    COMPARED_BYTES_MAX, CloneFacts, Cloning, Copier, FileOrder, JobResult, Method, Obstacle,
+    PatchStart, Reading, Round, SecuredBytes, Securer, Trust,
 };
 use crate::service_lag::OPEN_NAMED_MAX;
 use crate::sqlite::SideFile;
@@ -82,11 +84,11 @@ impl Step<'_> {
         service: &ServiceCuts,
         (path, entry): (&RelPath, &DraftEntry),
         is_patched: bool,
+        cloning: Cloning,
     ) -> Method {
         let (stat, habits) = (&entry.seen.stat, &service.habits);
-        let is_worth_a_risk = !is_patched
-            && !self.view.holds(Condition::HasReflinks)
-            && self.now_ms >= habits.careful_until_ms;
+        let is_worth_a_risk =
+            !is_patched && cloning != Cloning::Preferred && self.now_ms >= habits.careful_until_ms;
         let is_finished = entry.is_new || habits.growing.contains(path) || service.is_at_rest();
         let extended_min =
             if self.view.folder().is_simulated() { IN_PLACE_BYTES_MIN } else { EXTENDED_BYTES_MIN };
@@ -151,26 +153,53 @@ impl Step<'_> {
         Ok((is_patched && has_room).then(|| PatchStart { store: store.clone(), former }))
     }
 
-    /// Has the files secured that need it.
-    pub(super) fn secure_draft(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
-        let mut wanted: Vec<_> = service
-            .draft
-            .present()
-            .filter(|(_, it)| matches!(it.bytes, DraftBytes::Wanted(_)))
-            .collect();
-        wanted.sort_by_key(|(_, it)| Reverse(it.seen.stat.size));
-        let order = |(path, entry): (&RelPath, &DraftEntry)| {
-            let patch = self.patch_start(service, path, entry)?;
-            Ok(FileOrder {
+    /// The orders for the files that have yet to be secured, the largest first, and the [effort](Reading::effort) of
+    /// those that are not cloned.
+    fn file_orders(&self, service: &ServiceCuts) -> Result<(Vec<FileOrder>, u64), Fatal> {
+        let mut wanted = Vec::new();
+        for (path, entry) in service.draft.present() {
+            if matches!(entry.bytes, DraftBytes::Wanted(_)) {
+                wanted.push((path, entry, self.patch_start(service, path, entry)?));
+            }
+        }
+        wanted.sort_by_key(|(_, entry, _)| Reverse(entry.seen.stat.size));
+        let patched = wanted.iter().filter(|(.., patch)| patch.is_some());
+        let patched_bytes: u64 = patched.map(|(_, entry, _)| entry.seen.stat.size).sum();
+        let can_compare_in_time =
+            patched_bytes <= COMPARED_BYTES_MAX && !service.habits.had_long_pause;
+
+        let mut orders = Vec::new();
+        let mut effort = 0_u64;
+        for (path, entry, patch) in wanted {
+            let stat = &entry.seen.stat;
+            let reading = if patch.is_some() { Reading::Compare } else { Reading::Copy };
+            let cloning = Cloning::choose(CloneFacts {
+                has_reflinks: self.view.holds(Condition::HasReflinks),
+                reading,
+                is_fragmented: service.habits.fragmented.contains(stat.ino),
+                can_compare_in_time,
+            });
+            let method = self.method_for(service, (path, entry), patch.is_some(), cloning);
+            if cloning != Cloning::Preferred && matches!(method, Method::Copy | Method::CopyInPause)
+            {
+                effort = effort.saturating_add(reading.effort(stat.size));
+            }
+            orders.push(FileOrder {
                 path: path.clone(),
-                method: self.method_for(service, (path, entry), patch.is_some()),
-                open: service.supervisor.open.get(&entry.seen.stat.ino).copied(),
+                method,
+                cloning,
+                open: service.supervisor.open.get(&stat.ino).copied(),
                 expected: entry.origin.as_ref().map(|it| it.content),
                 patch,
                 earlier: None,
-            })
-        };
-        let mut orders = wanted.into_iter().map(order).collect::<Result<Vec<_>, Fatal>>()?;
+            });
+        }
+        Ok((orders, effort))
+    }
+
+    /// Has the files secured that need it.
+    pub(super) fn secure_draft(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
+        let (mut orders, effort) = self.file_orders(service)?;
         for order in &mut orders {
             if let Some(DraftEntry { bytes: DraftBytes::Wanted(earlier), .. }) =
                 service.draft.get_mut(&order.path)
@@ -183,21 +212,24 @@ impl Step<'_> {
         };
         attempt.rounds += 1;
         attempt.largest = orders.iter().take(OPEN_NAMED_MAX).map(|it| it.path.clone()).collect();
+        if attempt.is_paused && effort > SERVICE_BYTES_MAX {
+            attempt.oversized.clone_from(&attempt.largest);
+        }
         let round = match attempt.rounds {
             _ if attempt.is_paused => Round::Pause,
             ..ROUNDS_MAX => Round::Early,
             _ => Round::Last,
         };
         let in_memory = service.draft.size_of(|it| matches!(it, SecuredBytes::Memory(_)));
-        let (memory_left, has_reflinks) =
-            (MEMORY_BYTES_MAX.saturating_sub(in_memory), self.view.holds(Condition::HasReflinks));
+        let memory_left = MEMORY_BYTES_MAX.saturating_sub(in_memory);
+        let fragmented = service.habits.fragmented.clone();
         attempt.phase =
             Phase::Securing(self.start_job(&service.directory, move |folder, copier| {
                 Securer {
                     folder,
                     copier,
                     round,
-                    has_reflinks,
+                    fragmented,
                     memory_left,
                     done: JobResult::default(),
                 }

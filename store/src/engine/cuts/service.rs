@@ -12,6 +12,7 @@ use super::sealing::Sealing;
 use super::supervisor::Supervisor;
 use super::switch::Switch;
 use crate::cuts::doubts::{CutDoubts, Occasion};
+use crate::cuts::growth::Growth;
 use crate::cuts::pace::CutPace;
 use crate::cuts::{CutStatus, CutTrouble};
 use crate::engine::fatal::Fatal;
@@ -20,7 +21,7 @@ use crate::folder::Stat;
 use crate::index::IndexError;
 use crate::name::RelPath;
 use crate::requests::Answer;
-use crate::securing::{JobResult, Obstacle, Secured};
+use crate::securing::{FragmentedFiles, JobResult, Obstacle, Secured};
 use crate::service_lag::OPEN_NAMED_MAX;
 use crate::sqlite::files::DatabaseStamp;
 use crate::sqlite::paused::Stillness;
@@ -80,6 +81,8 @@ pub(super) struct Attempt {
     pub(super) commits_wait_since: Option<Duration>,
     /// The largest files that had to be secured in the pause.
     pub(super) largest: Vec<RelPath>,
+    /// The same files, if the pause had to read more than a service should have. Otherwise it is empty.
+    pub(super) oversized: Vec<RelPath>,
     /// What the jobs have left to be removed after the pause.
     pub(super) leftovers: Vec<JobResult>,
 }
@@ -101,6 +104,7 @@ impl Attempt {
             stillness: Vec::new(),
             commits_wait_since: None,
             largest: Vec::new(),
+            oversized: Vec::new(),
             leftovers: Vec::new(),
         }
     }
@@ -147,9 +151,20 @@ pub(super) struct Habits {
     pub(super) growing: BTreeSet<RelPath>,
     /// Until then all files are copied whole, because one has spoiled a cut.
     pub(super) careful_until_ms: u64,
+    /// Whether a pause has lasted too long, so that clones are worth trying.
+    pub(super) had_long_pause: bool,
+    pub(super) fragmented: FragmentedFiles,
 }
 
 impl Habits {
+    /// A pause has lasted too long.
+    pub(super) fn note_long_pause(&mut self) {
+        if !std::mem::replace(&mut self.had_long_pause, true) {
+            // The first clone of a file may be slow, so it is made before the pause.
+            self.restless.clear();
+        }
+    }
+
     /// A file with this `stat` has left the draft.
     pub(super) fn forget_sole_name(&mut self, path: &RelPath, stat: Option<Stat>) {
         if let Some(Stat { ino, nlink: ..=1, .. }) = stat {
@@ -182,6 +197,7 @@ pub(super) struct ServiceCuts {
     /// Where the answer to the last report of a mode will be.
     pub(super) mode_report: Option<Receiver<Answer>>,
     pub(super) pace: CutPace,
+    pub(super) growth: Growth,
     pub(super) attempt: Option<Attempt>,
     pub(super) draft: CutDraft,
     /// The entries that have landed in this pass, and whose copies are left to be removed.
@@ -270,7 +286,8 @@ impl ServiceCuts {
             files: outsiders.map(|(path, _)| path.clone()).collect(),
         };
         let trouble = self.trouble.as_ref().or((!outsiders.files.is_empty()).then_some(&outsiders));
-        let files = trouble.iter().flat_map(|it| &it.files).map(ToString::to_string).collect();
+        let files = trouble.map_or(self.growth.oversized_files(now_ms), |it| &it.files);
+        let files = files.iter().map(ToString::to_string).collect();
         CutStatus { trouble: trouble.map(|it| it.kind), files, ..self.pace.status() }
     }
 

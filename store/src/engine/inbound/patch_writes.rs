@@ -11,6 +11,7 @@ use crate::name::Name;
 use crate::patches::{Hold, PatchError, PatchStore, Scratch};
 use crate::placed::{LocalId, Placed};
 use crate::record::{FileId, Record};
+use crate::securing::Reading;
 
 /// A version that is being written into the file of a row.
 #[derive(Debug)]
@@ -148,7 +149,12 @@ pub(super) fn build(
     Ok(Built { file, hold })
 }
 
+/// Clones or copies a file of the folder. Returns whether it has stayed the same meanwhile.
 fn copy_of(live: &LiveFile, to: &File) -> bool {
-    (to.clone_from(live.file()) || copy(live.file(), to, live.size()).is_ok())
-        && live.look().is_ok()
+    let is_cloned = to.timed_clone_from(live.file()).is_some_and(|clone_time| {
+        // Each patch adds extents, which a clone keeps. A copy starts again with a few.
+        !Reading::Copy.beats_clone(live.size(), clone_time)
+    });
+    let is_made = is_cloned || to.resize(0).is_ok() && copy(live.file(), to, live.size()).is_ok();
+    is_made && live.look().is_ok()
 }

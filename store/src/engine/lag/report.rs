@@ -23,7 +23,9 @@ impl Lags {
                 let lag_ms = writer.map_or(own.lag_ms, |writer| own.behind_ms(writer));
                 let has_promise = service.is_own && view.sends_patches(directory);
                 let limit_ms = if has_promise { PROMISED_LAG_MS } else { LONG_LAG_MS };
-                own.is_lagging = service.verdict.measure(lag_ms, limit_ms);
+                let has_outgrown = service.is_own
+                    && view.cut_status(directory).is_some_and(|it| it.has_outgrown());
+                own.is_lagging = service.verdict.measure(lag_ms, limit_ms) || has_outgrown;
             }
             all.push(own);
         }

@@ -4,8 +4,11 @@ use super::PAUSE_MAX_MS_DEFAULT;
 
 /// The limit for a service whose cuts need more than the default. Its lock may allow less.
 pub const LONG_PAUSE_MS: u64 = 10_000;
-/// So many pauses in a row have to use up the default first.
+/// So many pauses have to use up the default first.
 const OVERRUNS_MAX: u32 = 2;
+/// They are forgotten after this time without another. A database needs a long pause at each checkpoint, and has many short
+/// ones between two.
+const REMEMBERED_MS: u64 = 3_600_000;
 
 /// The limit for the pauses of one turn.
 ///
@@ -14,13 +17,14 @@ const OVERRUNS_MAX: u32 = 2;
 pub struct PauseLimit {
     fixed_ms: Option<u64>,
     overruns: u32,
+    last_overrun_ms: u64,
 }
 
 impl PauseLimit {
     /// `fixed_ms` is the value of `--max-pause`, if that was passed.
     #[must_use]
     pub fn new(fixed_ms: Option<u64>) -> Self {
-        Self { fixed_ms, overruns: 0 }
+        Self { fixed_ms, overruns: 0, last_overrun_ms: 0 }
     }
 
     /// The limit for the next pause.
@@ -31,12 +35,13 @@ impl PauseLimit {
         self.fixed_ms.unwrap_or(free_ms)
     }
 
-    /// A pause has ended. It `is_whole` if it has brought a cut.
-    pub fn paused(&mut self, pause_ms: u64, is_whole: bool) {
+    /// A pause has ended, at `now_ms` of any steady clock. It `is_whole` if it has brought a cut.
+    pub fn paused(&mut self, pause_ms: u64, is_whole: bool, now_ms: u64) {
         // A timer can end a pause a little early.
         if pause_ms >= PAUSE_MAX_MS_DEFAULT * 9 / 10 {
             self.overruns = self.overruns.saturating_add(1);
-        } else if is_whole {
+            self.last_overrun_ms = now_ms;
+        } else if is_whole && now_ms >= self.last_overrun_ms + REMEMBERED_MS {
             self.overruns = 0;
         }
     }
@@ -59,10 +64,23 @@ mod tests {
                 prop_assert!(fixed_ms.is_none_or(|it| it == limit.ms()));
                 let is_whole = needed_ms < limit.ms();
                 prop_assert!(is_whole || fixed_ms.is_some() || pause < OVERRUNS_MAX);
-                limit.paused(needed_ms.min(limit.ms()), is_whole);
+                limit.paused(needed_ms.min(limit.ms()), is_whole, 0);
             }
-            limit.paused(5, true);
+            limit.paused(5, true, REMEMBERED_MS);
             prop_assert_eq!(limit.ms(), fixed_ms.unwrap_or(PAUSE_MAX_MS_DEFAULT));
         }
+    }
+
+    #[test]
+    fn short_pauses_between_checkpoints_keep_the_long_limit() {
+        let mut limit = PauseLimit::new(None);
+        let mut failures = 0;
+        for second in 0..7_200 {
+            let needed_ms = if second % 300 == 0 { 3_000 } else { 10 };
+            let is_whole = needed_ms < limit.ms();
+            failures += u32::from(!is_whole);
+            limit.paused(needed_ms.min(limit.ms()), is_whole, second * 1_000);
+        }
+        assert_eq!(failures, OVERRUNS_MAX);
     }
 }

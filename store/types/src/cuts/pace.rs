@@ -14,7 +14,7 @@ const BYTES_PER_MS: u64 = 20_000;
 /// and at most this time.
 const APART_MS_MAX: u64 = 10_000;
 /// After a pause, the service runs so many times as long. That leaves 5 % of the time to pauses.
-const RUNS_PER_PAUSE: u64 = 19;
+pub(super) const RUNS_PER_PAUSE: u64 = 19;
 /// The least time between a failure and the next attempt.
 const RETRY_MS: u64 = 100;
 /// Cuts keep failing after so many failures in a row,
