@@ -5,7 +5,9 @@ use std::net::IpAddr;
 
 use pickbox_types::cuts::{CutMode, CutTrouble};
 use pickbox_types::kept_cuts::PinnedCut;
-use pickbox_types::services::{HostTrouble, MoveFailure, ServiceState, Takeover, Turn, TurnEnd};
+use pickbox_types::services::{
+    HostTrouble, MoveFailure, ServiceRecord, ServiceState, Takeover, Turn, TurnEnd,
+};
 use pickbox_types::writers::WriterStatus;
 
 use crate::report::doubt::UnknownService;
@@ -166,9 +168,34 @@ pub fn trouble_words(trouble: HostTrouble) -> &'static str {
     }
 }
 
-/// Why a move failed, and what to do.
+/// Why the latest move of a service failed, and what to do. `None` if it did not fail.
 #[must_use]
-pub fn move_failure_words(failure: MoveFailure) -> &'static str {
+pub fn failed_move_words(record: &ServiceRecord) -> Option<String> {
+    let failure = record.move_failure?;
+    // The record blames the destination whenever the next turn began elsewhere, also if it never got its chance.
+    if failure == MoveFailure::NotTaken
+        && let [.., former, _] = record.turns.as_slice()
+        && former.end.is_some_and(|end| {
+            !matches!(end, TurnEnd::Moved | TurnEnd::Released | TurnEnd::Terminated)
+        })
+    {
+        let host = &former.node;
+        return Some(if former.end == Some(TurnEnd::Lost) {
+            format!(
+                "{host} lost the lock before it had handed the service over: that host, its daemon or its supervisor \
+                 did not answer in time. Read their messages there, and try again"
+            )
+        } else {
+            format!(
+                "on {host} it {} before the move was done. Read the messages of `pickbox own` there, and try again",
+                turn_words(former)
+            )
+        });
+    }
+    Some(move_failure_words(failure).to_owned())
+}
+
+fn move_failure_words(failure: MoveFailure) -> &'static str {
     match failure {
         MoveFailure::Held => {
             "some of its changes are held or unreadable. Approve or reject what `pickbox held` lists, and try again"
@@ -190,4 +217,27 @@ pub fn move_failure_words(failure: MoveFailure) -> &'static str {
 pub fn addresses_words(addresses: &BTreeSet<IpAddr>) -> String {
     let all: Vec<_> = addresses.iter().map(ToString::to_string).collect();
     if all.is_empty() { "no address".to_owned() } else { all.join(" and ") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn after(end: TurnEnd) -> String {
+        let turn = |end| Turn { node: "web1".to_owned(), end, ..Turn::default() };
+        let record = ServiceRecord {
+            move_failure: Some(MoveFailure::NotTaken),
+            turns: vec![turn(Some(end)), turn(None)],
+            ..ServiceRecord::default()
+        };
+        failed_move_words(&record).unwrap()
+    }
+
+    #[test]
+    fn a_move_blames_its_destination_only_if_the_service_was_handed_over() {
+        assert!(after(TurnEnd::Moved).starts_with("the destination did not take it"));
+        assert!(after(TurnEnd::Released).starts_with("the destination did not take it"));
+        assert!(after(TurnEnd::Lost).starts_with("web1 lost the lock"));
+        assert!(after(TurnEnd::Failed(3)).starts_with("on web1 it failed with exit code 3"));
+    }
 }

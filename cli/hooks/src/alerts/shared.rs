@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use pickbox_admin::service_words::move_failure_words;
+use pickbox_admin::service_words::failed_move_words;
 use pickbox_client::hook_reports::{fetch_alerts, record_alert};
 use pickbox_raft::clock;
 use pickbox_store::hook_status::HookState;
@@ -186,14 +186,11 @@ impl Speaker<'_, '_> {
         }
         for record in view.services.iter().map(|it| &it.record) {
             if let Some(why) =
-                record.move_failure.filter(|_| !Fact::FailedMove(record).is_in(reported))
+                failed_move_words(record).filter(|_| !Fact::FailedMove(record).is_in(reported))
             {
                 let service = record.label();
                 message.subject = format!("{}; the move of {service} failed", message.subject);
-                message.lines.push(format!(
-                    "The move of {service} failed, because {}.",
-                    move_failure_words(why)
-                ));
+                message.lines.push(format!("The move of {service} failed, because {why}."));
             }
         }
         if let Some(Message { subject, lines, .. }) = &self.refused {

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_admin::service_words::{move_failure_words, trouble_words, turn_words};
+use pickbox_admin::service_words::{failed_move_words, trouble_words, turn_words};
 use pickbox_client::SharedFlags;
 use pickbox_client::ask::fetch_status;
 use pickbox_client::services::{change_service, fetch_listed, fetch_service};
@@ -173,7 +173,7 @@ impl FoundService {
             (Some(turn), Some(why)) => Err(self.failure(&format!(
                 "was not moved to {node}, and runs on {}, because {}{}",
                 turn.node,
-                move_failure_words(why),
+                failed_move_words(&record).unwrap_or_default(),
                 self.detail(why, &turn.node).map(|text| format!(" ({text})")).unwrap_or_default()
             ))),
             _ => Err(self.failure(&format!(
