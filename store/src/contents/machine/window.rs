@@ -4,10 +4,16 @@
 //! the delay of the answers, as in LEDBAT (RFC 6817): it shrinks while they take longer than over the empty link. The
 //! time that the two nodes themselves take does not count, or a slow disk would close the window.
 //!
+//! On a long link, an answer is also late while TCP speeds up or repeats a lost packet. Those bytes wait in the sender's
+//! socket, where no edit is behind them, and a smaller window would only leave TCP idle. So the window first shrinks when
+//! every answer has been late for several round trips. And it never shrinks below what the link has carried in one of the
+//! last round trips, since a queue adds nothing to that.
+//!
 //! An answer is also late if a thread had to wait for a processor, and smaller pieces would keep that busier still. So
 //! both hosts measure such waits, and only the delay beyond them counts as a queue. Besides, once a long piece has shown
 //! that the link is fast, the window keeps what that link carries within the allowed delay.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::headroom::Headroom;
@@ -24,6 +30,12 @@ const PIECES_MAX: u64 = 32;
 const QUEUE_DELAY_MAX: Duration = Duration::from_millis(3);
 /// The shortest time over which the least delay is taken. Single answers are late for many reasons.
 const ROUND_MIN: Duration = Duration::from_millis(25);
+/// The same in round trips, unless the link is known to have a queue. A lost packet delays the answers of about two.
+const ROUND_TRIPS_MIN: u32 = 4;
+/// How long that is known after such a long round. Meanwhile short rounds remove a new queue sooner.
+const QUEUE_KNOWN: Duration = Duration::from_secs(30);
+/// The round trips for which the rate of a round counts.
+const RATE_LIFE_TRIPS: u32 = 8;
 /// After this time the link is drained and measured again: the route may have changed.
 const BASE_LIFE: Duration = Duration::from_secs(10);
 
@@ -54,9 +66,14 @@ pub(super) struct Window {
     /// The least delay since the link was last drained, and in the two periods before.
     bases: [Duration; 3],
     drained_at: Option<Duration>,
+    queue_known_until: Duration,
     round_begun: Duration,
     /// The least delay of the requests that were sent in this round.
     round_delay: Duration,
+    /// The bytes that have arrived in this round.
+    round_bytes: u64,
+    /// When each recent round ended, and its bytes a second.
+    rates: VecDeque<(Duration, u128)>,
     headroom: Headroom,
     /// When to ask [`Self::admit`] again, if only the time held a request back.
     pub(super) resumes_at: Option<Duration>,
@@ -79,8 +96,11 @@ impl Window {
             has_shrunk: false,
             bases: [Duration::MAX; 3],
             drained_at: None,
+            queue_known_until: Duration::ZERO,
             round_begun: Duration::ZERO,
             round_delay: Duration::MAX,
+            round_bytes: 0,
+            rates: VecDeque::new(),
             headroom: Headroom::default(),
             resumes_at: None,
         }
@@ -146,24 +166,42 @@ impl Window {
         if delay <= base + queue_max / 2 && 2 * piece.unanswered >= self.bytes {
             self.resize(self.bytes + if self.has_shrunk { piece.len / 8 } else { piece.len });
         }
+        self.round_bytes += piece.len;
         if piece.asked_at < self.round_begun {
             return;
         }
         self.round_delay = self.round_delay.min(delay);
-        if now < self.round_begun + ROUND_MIN {
+        let is_queue_known = now < self.queue_known_until;
+        let trips = if is_queue_known { 0 } else { ROUND_TRIPS_MIN };
+        if now < self.round_begun + ROUND_MIN.max(base * trips) {
             return;
         }
+        let best_rate = self.note_rate(base, now);
         if self.round_delay > base + queue_max {
+            if !is_queue_known {
+                self.queue_known_until = now + QUEUE_KNOWN;
+            }
             self.doubt += self.round_delay;
             if self.doubt > DOUBT_MAX {
                 self.proven_bytes = 0;
             }
             let wanted = (base + queue_max / 2).as_micros();
             let fitting = u128::from(self.bytes) * wanted / self.round_delay.as_micros();
-            self.resize(u64::try_from(fitting).unwrap_or(u64::MAX).max(self.bytes / 8));
+            let carried = best_rate * wanted / 1_000_000;
+            let kept = u64::try_from(fitting.max(carried)).unwrap_or(u64::MAX);
+            self.resize(kept.clamp(self.bytes / 8, self.bytes));
             self.has_shrunk = true;
         }
         (self.round_begun, self.round_delay) = (now, Duration::MAX);
+    }
+
+    /// Takes the rate of the round that ends now. Returns the highest of the recent ones.
+    fn note_rate(&mut self, base: Duration, now: Duration) -> u128 {
+        let bytes = u128::from(std::mem::take(&mut self.round_bytes));
+        let length = now.saturating_sub(self.round_begun).as_micros().max(1);
+        self.rates.retain(|(ended, _)| now < *ended + base * RATE_LIFE_TRIPS);
+        self.rates.push_back((now, bytes * 1_000_000 / length));
+        self.rates.iter().map(|(_, rate)| *rate).max().unwrap_or(0)
     }
 
     fn note_speed(&mut self, piece: &Sample) {
@@ -211,8 +249,6 @@ pub(super) struct Sample {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::VecDeque;
-
     use super::*;
 
     /// A shaper has been idle by then.
@@ -368,6 +404,57 @@ mod tests {
                 let share = SLOW.run(round_trip).shares[0];
                 assert!(share >= 75, "{base_ms} ms, {more_ms} more for {lasts_ms}: {share} %");
             }
+        }
+    }
+
+    /// The bytes that a minute brings over 80 ms, if TCP sends at most `bytes_per_trip` at a time, and has to repeat every
+    /// hundredth packet.
+    fn received_with_loss(bytes_per_trip: u64) -> u64 {
+        const TRIP: Duration = Duration::from_millis(80);
+        const LOST_EVERY_BYTES: u64 = 144_800;
+        let mut window = Window::adaptive();
+        let mut under_way = VecDeque::new();
+        let mut now = START;
+        let mut sent_at = Duration::ZERO;
+        let mut delivered_at = Duration::ZERO;
+        let mut unanswered = 0;
+        let mut received = 0;
+        while now < START + Duration::from_mins(1) {
+            window.resumes_at = None;
+            while let Some(len) = window.admit(unanswered, now) {
+                window.requested(len, now);
+                sent_at = now.max(
+                    sent_at
+                        + TRIP * u32::try_from(len).unwrap()
+                            / u32::try_from(bytes_per_trip).unwrap(),
+                );
+                let is_lost = (received + unanswered) % LOST_EVERY_BYTES + len >= LOST_EVERY_BYTES;
+                // The pieces behind a lost one wait for it.
+                delivered_at = delivered_at.max(sent_at + TRIP * if is_lost { 2 } else { 1 });
+                under_way.push_back((delivered_at, len, now));
+                unanswered += len;
+            }
+            let next = under_way.front().map(|piece| piece.0);
+            now = window.resumes_at.into_iter().chain(next).min().unwrap().max(now);
+            if let Some((_, len, asked_at)) = under_way.pop_front_if(|piece| piece.0 <= now) {
+                let delay = now.saturating_sub(asked_at);
+                let jitter = Duration::ZERO;
+                window.answered(
+                    &Sample { len, wire_bytes: len, asked_at, delay, jitter, unanswered },
+                    now,
+                );
+                unanswered -= len;
+                received += len;
+            }
+        }
+        received
+    }
+
+    #[test]
+    fn lost_packets_on_a_long_link_cost_little_more_than_they_cost_tcp() {
+        for bytes_per_trip in [18_000, 60_000, 160_000] {
+            let percent = 100 * received_with_loss(bytes_per_trip) / (750 * bytes_per_trip);
+            assert!(percent >= 60, "{bytes_per_trip} bytes a round trip: {percent} %");
         }
     }
 

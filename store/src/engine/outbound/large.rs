@@ -87,7 +87,7 @@ impl Engine {
                 self.scrubbed(*report)?;
             }
             ContentEvent::Transfers(progress, counts, advancing) => {
-                self.contents.transfers.reported(progress, counts, advancing);
+                self.contents.transfers.reported(progress, counts, advancing, self.clock.now_ms);
             }
             ContentEvent::Stopped(why) => return Err(Fatal::Worker(why)),
         }

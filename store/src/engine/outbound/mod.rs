@@ -13,6 +13,7 @@ pub(super) mod api_write;
 pub(super) mod budget;
 pub(super) mod bulk_pace;
 mod changing;
+mod crawl;
 pub(super) mod in_flight;
 mod large;
 mod offers;

@@ -8,6 +8,7 @@ use pickbox_raft::core::ids::NodeId;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::message::OfferRefusal;
 use crate::contents::{AdvancingOffers, FetchFailure, Ticket, TransferProgress, TransferSubject};
+use crate::engine::outbound::crawl::Crawl;
 use crate::history_rows::HistoryFilter;
 use crate::index::{Index, IndexError};
 use crate::placed::{LocalId, Placed};
@@ -27,6 +28,8 @@ pub(in crate::engine) struct Transfers {
     pub(in crate::engine) counts: TransferCounts,
     /// The offers that the worker last reported as only needing time.
     advancing: AdvancingOffers,
+    crawl_in: Crawl,
+    crawl_out: Crawl,
     refused: HashMap<LocalId, BTreeMap<NodeId, OfferRefusal>>,
     missing: HashMap<ContentId, FetchFailure>,
 }
@@ -38,8 +41,17 @@ impl Transfers {
         progress: Vec<TransferProgress>,
         counts: TransferCounts,
         advancing: AdvancingOffers,
+        now_ms: u64,
     ) {
+        self.crawl_in.note(&progress, Direction::In, now_ms);
+        self.crawl_out.note(&progress, Direction::Out, now_ms);
         (self.progress, self.counts, self.advancing) = (progress, counts, advancing);
+    }
+
+    /// The notices about transfers that crawl.
+    pub(in crate::engine) fn notices(&self, now_ms: u64) -> impl Iterator<Item = String> {
+        let incoming = self.crawl_in.notice(Direction::In, now_ms);
+        incoming.into_iter().chain(self.crawl_out.notice(Direction::Out, now_ms))
     }
 
     /// The offer of a row is over.
