@@ -48,7 +48,8 @@ const WHOLE_FILES: &str = "keeps the behaviour of version 0.5.0, so each cut cop
 
 /// The same for `defaults=0.6`.
 const ONLY_NOTICES: &str = "keeps the behaviour of version 0.6.0, so extended attributes that a move would drop only \
-    get a notice. To have them reported as a problem, run:";
+    get a notice, and hosts without the service copy its changed files whole. To have those attributes reported as a \
+    problem, and to write the files in place if no program reads them on such hosts, run:";
 
 /// The ignored files that the cluster has. Daemons before 0.4.0 do not list them, and do not remove them either.
 fn ignored_files(session: &Session) -> Result<Vec<ReportedPath>, CliError> {

@@ -104,7 +104,8 @@ pub enum ServiceDefaults {
     Of040,
     /// That of 0.5.0: large files travel whole, not as patches.
     Of050,
-    /// That of 0.6.0: attributes that a move would drop get a notice, and are no problem.
+    /// That of 0.6.0: attributes that a move would drop get a notice, and are no problem. Hosts without the service
+    /// never write its files in place.
     Of060,
 }
 
@@ -558,9 +559,14 @@ impl RuleSet {
     /// Whether attributes that a move would drop can be a problem of the service in this directory.
     #[must_use]
     pub fn reports_attributes(&self, directory: &RelPath, level: Level) -> bool {
+        self.has_current_defaults(directory, level) && !self.drops_all_attributes(directory)
+    }
+
+    /// Whether the service in this directory has the behaviour of this version, and not that of an earlier one.
+    #[must_use]
+    pub fn has_current_defaults(&self, directory: &RelPath, level: Level) -> bool {
         level >= Level::UPKEEP
             && self.policy(directory.as_bytes(), true).defaults == ServiceDefaults::Current
-            && !self.drops_all_attributes(directory)
     }
 
     fn remove(&mut self, pattern: &Pattern, keys: &[RuleKey]) {

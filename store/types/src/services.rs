@@ -6,6 +6,7 @@
 mod attributes;
 mod change;
 mod parts;
+mod readers;
 mod record;
 mod takeover;
 #[cfg(test)]
@@ -30,6 +31,7 @@ pub use self::parts::{
     Ailment, HostCondition, ListedService, NOTICE_BYTES_MAX, Notice, ServiceDetails, ServiceParts,
     TurnDetails,
 };
+pub use self::readers::Readers;
 pub use self::record::{
     CutRun, HostTrouble, MoveFailure, ServiceOrder, ServiceRecord, ServiceState, Turn, TurnEnd,
     TurnPhase,

@@ -3,6 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use foldhash::HashMap;
+use pickbox_raft::terminal::shell_word;
+use pickbox_types::level::Level;
+use pickbox_types::rules::RuleKey;
+use pickbox_types::services::Readers;
 
 use crate::contents::ContentCommand;
 use crate::engine::fatal::Fatal;
@@ -99,14 +103,40 @@ impl Engine {
         self.follow_readers();
     }
 
+    /// The services of other writers for which this is known of the readers on this host.
+    fn services_with(&self, wanted: Readers) -> impl Iterator<Item = RelPath> {
+        let name = self.member_name(self.me);
+        let rules = self.index.rules();
+        rules.writers().filter_map(move |(directory, writer)| {
+            let service = self.index.services().at(&directory)?;
+            let is_current = rules.has_current_defaults(&directory, self.index.level());
+            let is_wanted =
+                writer.node != name && Readers::on(&name, service, is_current) == wanted;
+            is_wanted.then_some(directory)
+        })
+    }
+
+    /// The notices for services whose changed files this host copies whole, although a rule could end that.
+    pub(in crate::engine) fn reader_notices(&self) -> impl Iterator<Item = String> {
+        let can_be_ended = |directory: &RelPath| {
+            self.index.level() >= Level::UPKEEP
+                && self.index.rules().has_patches(directory, self.index.level())
+        };
+        self.services_with(Readers::AwaitsConsent).filter(can_be_ended).filter_map(|directory| {
+            let rules = self.index.rules().deciding(directory.as_bytes(), true);
+            let rule = rules.into_iter().find(|rule| rule.assignment.key() == RuleKey::Defaults)?;
+            Some(format!(
+                "this host does not have the service in {directory}, and copies its changed files whole at each cut. If \
+                 no program reads them on such hosts, run `pickbox rule unset {} defaults` to write only the changed \
+                 blocks. Take backups there with `pickbox export`",
+                shell_word(rule.pattern.as_str())
+            ))
+        })
+    }
+
     /// Tells the content worker in which services it may patch the spare of any file.
     fn follow_readers(&mut self) {
-        let name = self.member_name(self.me);
-        let unread = self.index.rules().writers().filter(|(directory, writer)| {
-            let service = self.index.services().at(directory);
-            writer.node != name && service.is_some_and(|it| it.without_readers.contains(&name))
-        });
-        let zones: Zones = unread.map(|(directory, _)| directory).collect();
+        let zones: Zones = self.services_with(Readers::DeclaredNone).collect();
         if zones != self.order.services.without_readers {
             self.order.services.without_readers = zones.clone();
             self.out.push_back(Outgoing::Content(ContentCommand::WithoutReaders(zones)));
