@@ -84,6 +84,7 @@ impl Engine {
     /// Does a bounded share of each job that no edit waits for.
     fn work_in_background(&mut self) -> Result<(), Fatal> {
         self.owners_pass()?;
+        self.holds_pass()?;
         self.rpm_names_pass()?;
         self.tick()?;
         // The tick places files too.
@@ -119,6 +120,8 @@ impl Engine {
         self.refuse_writes_without_space();
         self.give_up_reads(&Answer::NoSpace);
         self.give_up_flushes(&Answer::NoSpace);
+        // An approved deletion may be what frees the disk.
+        self.holds_pass()?;
         self.rejections_pass()?;
         self.answer_change_polls();
         self.waits_pass()?;

@@ -50,6 +50,10 @@ impl Circumstances for Engine {
         self.hold_name(number)
     }
 
+    fn is_decided(&self, hold: u32) -> bool {
+        self.deletions.decisions.covers(hold)
+    }
+
     fn is_overwrite(&self, id: LocalId) -> bool {
         self.is_held_overwrite(id)
     }
@@ -164,15 +168,36 @@ impl Engine {
     }
 
     /// The pending work in both directions, up to `limit` items of each.
+    #[cfg(any(test, feature = "simulated"))]
     pub(in crate::engine) fn pending_items(
         &self,
         limit: usize,
     ) -> impl Iterator<Item = (PendingItem, Explanation)> + '_ {
+        self.explained(self.outgoing_items(), limit)
+    }
+
+    /// The pending work in both directions, up to `limit` items of each, without the rows of the holds that await a
+    /// decision.
+    pub(in crate::engine) fn items_outside_holds(
+        &self,
+        limit: usize,
+    ) -> impl Iterator<Item = (PendingItem, Explanation)> + '_ {
+        let decided = self.pending.holds().filter(|hold| self.is_decided(*hold));
+        let decided = decided.flat_map(|hold| self.pending.held_in(hold));
+        let rows = self.pending.ids_outside_holds().chain(decided).map(PendingItem::Row);
+        self.explained(rows.chain(self.other_outgoing()), limit)
+    }
+
+    fn explained(
+        &self,
+        outgoing: impl Iterator<Item = PendingItem>,
+        limit: usize,
+    ) -> impl Iterator<Item = (PendingItem, Explanation)> {
         let files = self
             .pending_files(LogIndex::MAX)
             .take(limit)
             .map(|(id, why)| (PendingItem::File(id), why));
-        let outgoing = self.outgoing_items().filter_map(|item| Some((item, self.explain(item)?)));
+        let outgoing = outgoing.filter_map(|item| Some((item, self.explain(item)?)));
         files.chain(outgoing.take(limit))
     }
 

@@ -96,6 +96,8 @@ impl Engine {
             _ if !self.is_live() || self.is_recovering() || self.misses_rules() => {
                 self.inbound.unplaced.floor
             }
+            // Any file of the hold may be missing, however old it is.
+            _ if self.deletions.decisions.has_rejection() => LogIndex::new(0),
             // The changes of that entry are missing, those before are placed. A rejected deletion brings back a file
             // that was placed once: then this index goes down, and new waits include that file.
             Some(since) => LogIndex::new(since.get().saturating_sub(1)),

@@ -30,6 +30,7 @@ impl Engine {
     fn undecided(&self) -> usize {
         let flights = self.outbound.in_flight.iter().flat_map(|in_flight| &in_flight.flights);
         self.pending.active_count()
+            + self.decided_count()
             + self.cuts.pending_count()
             + self.other_outgoing().count()
             + flights.filter(|flight| matches!(flight, Flight::Api(_) | Flight::Forgotten)).count()
@@ -37,6 +38,11 @@ impl Engine {
             + self.inbound.rowless_count()
             + usize::from(!self.has_scanned())
             + usize::from(self.misses_rules())
+    }
+
+    /// The rows about which a person has yet to decide.
+    fn awaiting_person(&self) -> usize {
+        self.pending.held_count() - self.decided_count() + self.pending.awaiting_operator_count()
     }
 
     /// The part of the status that the store knows.
@@ -83,7 +89,7 @@ impl Engine {
             left_out: wide(self.sightings.left_out.len()),
             ignoring,
             notices,
-            held: wide(self.pending.held_count() + self.pending.awaiting_operator_count()),
+            held: wide(self.awaiting_person()),
             alarms,
             holds,
             busiest,
@@ -147,6 +153,8 @@ impl Engine {
             .chain(self.database_notices())
             .chain(self.roster_notice())
             .chain(self.attribute_notices())
+            .chain(self.reader_notices())
+            .chain(self.contents.transfers.notices(self.clock.now_ms))
             .collect())
     }
 
@@ -233,7 +241,7 @@ impl Engine {
     /// The alarm about work that makes no progress. Any user of the host may read alarms, so it names no file.
     fn progress_alarm(&self) -> Option<String> {
         let count = self
-            .pending_items(CHECKED_MAX)
+            .items_outside_holds(CHECKED_MAX)
             .filter(|(_, why)| why.health == HealthRule::Alarm)
             .count();
         let files = if count == 1 { "file is" } else { "files are" };
@@ -265,9 +273,9 @@ impl Engine {
         lines.extend(hiding.iter().take(limit).map(|point| format!("{point}: {}", covered::CAUSE)));
         lines.extend(self.beyond_repair().take(limit));
         let is_alarm = |why: &Explanation| why.health == HealthRule::Alarm;
-        let alarms = self.pending_items(CHECKED_MAX).filter(|(_, why)| is_alarm(why));
+        let alarms = self.items_outside_holds(CHECKED_MAX).filter(|(_, why)| is_alarm(why));
         // Holds have their own lines, and paths that are left out follow.
-        let others = self.pending_items(limit).filter(|(_, why)| {
+        let others = self.items_outside_holds(limit).filter(|(_, why)| {
             !is_alarm(why)
                 && !matches!(
                     why.code,

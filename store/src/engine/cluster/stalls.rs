@@ -27,7 +27,7 @@ impl Engine {
             let late = OverdueWork { for_ms: now_ms, what: WorkKind::Scanning, detail: None };
             return Ok((now_ms >= LATE_MS).then_some(late));
         }
-        for id in self.pending.ids().take(CHECKED_MAX) {
+        for id in self.pending.ids_outside_holds().take(CHECKED_MAX) {
             let for_ms = now_ms.saturating_sub(self.pending.since_ms(id).unwrap_or(now_ms));
             if for_ms >= LATE_MS
                 && let Some(why) =

@@ -280,16 +280,16 @@ impl HoldFacts {
 
 /// The numbers of the holds that a person approves or rejects; an error if there is no such hold on this node.
 pub(super) fn chosen(
-    pending: &Pending,
+    undecided: Vec<u32>,
     choice: &HoldChoice,
     node_name: &str,
 ) -> Result<Vec<u32>, String> {
     match choice {
-        HoldChoice::All if pending.held_count() == 0 => Err(format!(
+        HoldChoice::All if undecided.is_empty() => Err(format!(
             "nothing is held on {node_name}. To decide about the deletions of another host, pass the id of its \
              hold; `pickbox held` lists the ids"
         )),
-        HoldChoice::All => Ok(pending.holds().collect()),
+        HoldChoice::All => Ok(undecided),
         HoldChoice::One(id) => {
             let (node, number) = id.rsplit_once('-').unwrap_or((node_name, id));
             if node != node_name {
@@ -297,7 +297,7 @@ pub(super) fn chosen(
                     "there is no hold {id}, because no host is named {node}; `pickbox held` lists the ids"
                 ));
             }
-            let held = pending.holds().find(|held| number.parse() == Ok(*held));
+            let held = undecided.into_iter().find(|held| number.parse() == Ok(*held));
             held.map(|held| vec![held]).ok_or_else(|| {
                 format!("{node_name} has no hold {id}. It may be decided already; `pickbox held` lists the ids")
             })

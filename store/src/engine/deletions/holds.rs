@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use crate::breaker::{Breaker, Verdict};
+use crate::engine::deletions::decisions::Turn;
 use crate::engine::deletions::exemptions::is_never_held;
 use crate::engine::deletions::held_deletions::{HoldFacts, HoldKind, chosen};
 use crate::engine::deletions::losses::Fate;
@@ -22,6 +23,9 @@ use crate::xattr::Xattrs;
 
 /// Inodes of deleted files that are kept. A moved file beyond that counts as deleted and created.
 const GONE_MAX: usize = 262_144;
+/// The rows of holds that one pass works on. The simulator has few files, and needs slices too.
+const SLICE_ROWS: usize = 512;
+const SIMULATED_SLICE_ROWS: usize = 8;
 /// The beginning of the file name that stores the number of the last hold.
 const NUMBER_FILE: &str = "holds.";
 
@@ -65,7 +69,7 @@ impl Engine {
 
     /// Releases the held changes that a new rule `hold=never` covers.
     pub(in crate::engine) fn release_exempt(&mut self) -> Result<(), Fatal> {
-        let held: Vec<_> = self.pending.holds().flat_map(|it| self.pending.held_in(it)).collect();
+        let held: Vec<_> = self.undecided_holds().flat_map(|it| self.pending.held_in(it)).collect();
         let mut exempt = BTreeSet::new();
         for id in held {
             // What would be ignored is counted again.
@@ -76,7 +80,7 @@ impl Engine {
                 exempt.insert(id);
             }
         }
-        self.release(exempt, None)
+        self.release(exempt)
     }
 
     /// Stores the inode of a deleted file, because it may turn up elsewhere.
@@ -168,29 +172,27 @@ impl Engine {
             self.set_row(id, Some(&row))?;
         }
         self.deletions.held.review_soon(self.clock.now_ms);
-        let rows = self.pending.held_in(note.number).count();
+        let rows = self.pending.held_count_in(note.number);
         self.metrics.counters.holds += 1;
         log::error!("event=deletions_held hold={} count={rows}", self.hold_name(note.number));
         Ok(note.number)
     }
 
-    /// Lets held rows go on. With `approval`, nothing holds them again.
-    pub(super) fn release(
-        &mut self,
-        rows: BTreeSet<LocalId>,
-        approval: Option<fn(&Placed) -> Hold>,
-    ) -> Result<(), Fatal> {
-        for id in rows {
-            self.pending.forget_deletion(id);
-            let Some(mut row) = self.row(id)? else { continue };
-            row.hold = approval.map(|approval| approval(&row));
-            self.set_row(id, Some(&row))?;
-            if row.seen.is_none() {
-                self.pending.approve_deletion(id);
-            }
-            self.settle(id)?;
+    /// Lets held rows go on without an approval.
+    pub(super) fn release(&mut self, rows: BTreeSet<LocalId>) -> Result<(), Fatal> {
+        rows.into_iter().try_for_each(|id| self.release_row(id, None))
+    }
+
+    /// Lets a held row go on. With an `approval`, nothing holds it again.
+    fn release_row(&mut self, id: LocalId, approval: Option<Hold>) -> Result<(), Fatal> {
+        self.pending.forget_deletion(id);
+        let Some(mut row) = self.row(id)? else { return Ok(()) };
+        row.hold = approval;
+        self.set_row(id, Some(&row))?;
+        if row.seen.is_none() {
+            self.pending.approve_deletion(id);
         }
-        Ok(())
+        self.settle(id)
     }
 
     /// The name of a hold for people. It is unique in the cluster and begins with the node that has the hold.
@@ -208,12 +210,18 @@ impl Engine {
                 self.name
             ));
         }
-        chosen(&self.pending, choice, &self.name)
+        chosen(self.undecided_holds().collect(), choice, &self.name)
     }
 
-    fn chosen_rows(&self, choice: &HoldChoice) -> Result<BTreeSet<LocalId>, String> {
-        let holds = self.chosen_holds(choice)?;
-        Ok(holds.into_iter().flat_map(|number| self.pending.held_in(number)).collect())
+    fn undecided_holds(&self) -> impl Iterator<Item = u32> {
+        self.pending.holds().filter(|number| !self.deletions.decisions.covers(*number))
+    }
+
+    /// The number of rows that are still held although their holds are decided.
+    pub(in crate::engine) fn decided_count(&self) -> usize {
+        let decided =
+            self.pending.holds().filter(|number| self.deletions.decisions.covers(*number));
+        decided.map(|number| self.pending.held_count_in(number)).sum()
     }
 
     /// Whether a held row is an overwrite.
@@ -228,7 +236,12 @@ impl Engine {
     }
 
     /// Notes a person's decision about these rows, which are still held, and returns the answer.
-    fn note_decision(&mut self, rows: &BTreeSet<LocalId>, verdict: Verdict) -> Answer {
+    fn note_decision(
+        &mut self,
+        holds: &[u32],
+        rows: &BTreeSet<LocalId>,
+        verdict: Verdict,
+    ) -> Answer {
         let count = rows.len();
         let done = if verdict == Verdict::Pass { "approved" } else { "rejected" };
         if rows.iter().all(|id| self.is_held_rules(*id)) {
@@ -239,7 +252,8 @@ impl Engine {
         if self.deletions.held.open(&self.pending).any(HoldFacts::lacks_room) {
             self.overwrites_decided(verdict);
         }
-        if rows.iter().any(|id| self.is_held_overwrite(*id)) {
+        let mut summaries = holds.iter().filter_map(|number| self.deletions.summaries.get(*number));
+        if summaries.any(|summary| summary.overwritten > 0) {
             log::warn!("event=overwrites_{done} count={count}");
             Answer::OverwritesDecided { count }
         } else {
@@ -250,42 +264,76 @@ impl Engine {
 
     /// Proposes held changes, as a person decided.
     pub(in crate::engine) fn approve(&mut self, choice: &HoldChoice) -> Result<Answer, Fatal> {
-        let rows = match self.chosen_rows(choice) {
-            Ok(rows) => rows,
-            Err(why) => return Ok(Answer::NoHold(why)),
-        };
-        let answer = self.note_decision(&rows, Verdict::Pass);
-        let approval = |row: &Placed| match row.hold {
-            Some(Hold::Overwrite(_) | Hold::Rules(..)) => Hold::OverwriteApproved,
-            _ => Hold::Approved,
-        };
-        self.release(rows, Some(approval))?;
-        Ok(answer)
+        self.decide_holds(choice, Verdict::Pass)
     }
 
     /// Places the cluster's versions of held files again, as a person decided.
     pub(in crate::engine) fn reject(&mut self, choice: &HoldChoice) -> Result<Answer, Fatal> {
-        let rows = match self.chosen_rows(choice) {
-            Ok(rows) => rows,
+        self.decide_holds(choice, Verdict::Hold)
+    }
+
+    fn decide_holds(&mut self, choice: &HoldChoice, verdict: Verdict) -> Result<Answer, Fatal> {
+        let holds = match self.chosen_holds(choice) {
+            Ok(holds) => holds,
             Err(why) => return Ok(Answer::NoHold(why)),
         };
-        let answer = self.note_decision(&rows, Verdict::Hold);
-        let mut deepest_first = Vec::with_capacity(rows.len());
-        for id in rows {
-            self.pending.forget_deletion(id);
-            match self.row(id)? {
-                Some(row) if row.is_seen_directory() => self.reject_rename(id, row)?,
-                Some(row) if row.seen.is_some() => self.reject_overwrite(id, row)?,
-                Some(row) => deepest_first.push((std::cmp::Reverse(self.depth(&row)?), id)),
-                None => {}
-            }
-        }
-        deepest_first.sort_unstable();
-        for (_, id) in deepest_first {
-            // A file of the log without a row is placed.
-            self.set_row(id, None)?;
-        }
+        self.summarise_holds(usize::MAX)?;
+        let rows = holds.iter().flat_map(|number| self.pending.held_in(*number)).collect();
+        let answer = self.note_decision(&holds, &rows, verdict);
+        self.deletions.decisions.push(verdict, holds, rows);
+        self.holds_pass()?;
         Ok(answer)
+    }
+
+    /// Carries out a slice of the open decisions, and of the work on the summaries.
+    pub(in crate::engine) fn holds_pass(&mut self) -> Result<(), Fatal> {
+        let slice = if self.disk.folder.is_simulated() { SIMULATED_SLICE_ROWS } else { SLICE_ROWS };
+        for _ in 0..slice {
+            let Some((verdict, turn)) = self.deletions.decisions.next() else { break };
+            self.decide_row(verdict, turn)?;
+        }
+        self.summarise_holds(2 * slice)
+    }
+
+    /// Whether [`Self::holds_pass`] has more to do.
+    pub(super) fn has_work_on_holds(&self) -> bool {
+        !self.deletions.decisions.is_empty() || self.pending.has_held_changes()
+    }
+
+    fn decide_row(&mut self, verdict: Verdict, turn: Turn) -> Result<(), Fatal> {
+        let (Turn::First(id) | Turn::Last(id)) = turn;
+        // Since the decision, the file may have come back, or have been changed on another host.
+        if !self.pending.is_held(id) {
+            return Ok(());
+        }
+        let Some(row) = self.row(id)? else {
+            self.pending.forget_deletion(id);
+            return Ok(());
+        };
+        let is_deleted_directory = row.seen.is_none()
+            && row.base.as_ref().is_some_and(|base| base.view.body == Body::Directory);
+        if is_deleted_directory && turn == Turn::First(id) {
+            // Neither its deletion nor the removal of its row may come before those of its entries.
+            let depth = self.depth(&row)?;
+            self.deletions.decisions.put_off(id, depth);
+            return Ok(());
+        }
+        if verdict == Verdict::Pass {
+            let approval = match row.hold {
+                Some(Hold::Overwrite(_) | Hold::Rules(..)) => Hold::OverwriteApproved,
+                _ => Hold::Approved,
+            };
+            return self.release_row(id, Some(approval));
+        }
+        self.pending.forget_deletion(id);
+        if row.is_seen_directory() {
+            self.reject_rename(id, row)
+        } else if row.seen.is_some() {
+            self.reject_overwrite(id, row)
+        } else {
+            // A file of the log without a row is placed.
+            self.set_row(id, None)
+        }
     }
 }
 

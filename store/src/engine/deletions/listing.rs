@@ -1,60 +1,46 @@
 //! Lists the holds of this node, and their files.
 
-use std::collections::BTreeMap;
-
 use crate::engine::deletions::held_deletions::HoldKind;
 use crate::engine::deletions::holds::is_overwritten;
+use crate::engine::deletions::summaries::HeldRow;
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::{Answer, HeldFiles, HoldChoice, HoldLine};
 use crate::engine::state::Engine;
-use crate::name::{Name, RelPath};
+use crate::name::RelPath;
 use crate::node_status::HeldOverwrites;
 use crate::placed::LocalId;
 use crate::record::{Body, FileId};
 
-/// Paths that a status names of a hold.
-const PATHS_MAX: usize = 5;
 /// The most bytes of paths in one answer, which may have to fit into a message to another node.
 const PAGE_BYTES_MAX: usize = 32 * 1024;
 /// Holds are numbered from 1, so this stands for the list of ignored files.
 const NO_HOLD: u32 = 0;
 
 impl Engine {
-    /// All holds, the oldest first.
-    pub(in crate::engine) fn holds(&self) -> Result<Vec<HoldLine>, Fatal> {
+    /// All holds that await a decision, the oldest first.
+    pub(in crate::engine) fn holds(&mut self) -> Result<Vec<HoldLine>, Fatal> {
+        self.summarise_holds(usize::MAX)?;
         let mut lines = Vec::new();
-        for number in self.pending.holds() {
+        for number in self.pending.holds().filter(|it| !self.deletions.decisions.covers(*it)) {
             let Some(held) = self.deletions.held.holds.get(&number) else { continue };
-            let (mut files, mut directories, mut overwritten) = (0, 0, 0);
-            let mut names = BTreeMap::<_, Vec<_>>::new();
-            for id in self.pending.held_in(number) {
-                let Some(row) = self.row(id)? else { continue };
-                overwritten += u64::from(is_overwritten(&row));
-                if row.base.as_ref().is_some_and(|base| base.view.body == Body::Directory) {
-                    directories += 1;
-                    // Only a held rename is named, which is how clients tell it from a deletion.
-                    if held.kind != HoldKind::Rules {
-                        continue;
-                    }
-                } else {
-                    files += 1;
-                }
-                let names = names.entry(row.parent).or_default();
-                names.extend((names.len() < PATHS_MAX).then_some(row.name));
+            let Some(summary) = self.deletions.summaries.get(number) else { continue };
+            let mut paths = Vec::new();
+            for id in summary.sample() {
+                paths.extend(self.path_of_row(id)?);
             }
             let id = self.hold_name(number);
-            let overwrites = (overwritten > 0).then(|| HeldOverwrites {
+            let overwrites = (summary.overwritten > 0).then(|| HeldOverwrites {
                 id: id.clone(),
-                files: overwritten,
+                files: summary.overwritten,
                 undo_since: self.deletions.overwrites.count.brake.worst().map(|(at, _)| at.get()),
             });
             lines.push(HoldLine {
                 id,
                 node: self.name.clone(),
                 since_ms: held.since_ms,
-                files,
-                directories,
-                paths: self.sample_of(names)?,
+                files: summary.files,
+                directories: summary.directories,
+                paths,
                 overwrites,
                 lacks_room: held.lacks_room(),
                 is_of_rules: held.kind == HoldKind::Rules,
@@ -63,21 +49,26 @@ impl Engine {
         Ok(lines)
     }
 
-    /// Some of these files, by their directories. The first and the last in the order of paths come first, so that a
-    /// client can tell which directory holds them all.
-    fn sample_of(&self, names: BTreeMap<LocalId, Vec<Name>>) -> Result<Vec<RelPath>, Fatal> {
-        let mut paths = Vec::new();
-        for (directory, names) in names {
-            if let Some(above) = self.path_of_row(directory)? {
-                paths.extend(names.iter().map(|name| above.join(name)));
-            }
+    /// Takes up to `most` of the rows that have entered or left a hold into the summaries.
+    pub(super) fn summarise_holds(&mut self, most: usize) -> Result<(), Fatal> {
+        for _ in 0..most {
+            let Some(id) = self.pending.next_held_change() else { break };
+            let row = self.held_row(id)?;
+            self.deletions.summaries.set(id, row);
         }
-        paths.sort_unstable_by(|one, other| one.as_bytes().cmp(other.as_bytes()));
-        if let Some(last) = paths.pop() {
-            paths.insert(paths.len().min(1), last);
-        }
-        paths.truncate(PATHS_MAX);
-        Ok(paths)
+        Ok(())
+    }
+
+    fn held_row(&self, id: LocalId) -> Result<Option<HeldRow>, Fatal> {
+        let Some(hold) = self.pending.hold_of(id) else { return Ok(None) };
+        let Some(row) = self.row(id)? else { return Ok(None) };
+        let is_directory = row.base.as_ref().is_some_and(|base| base.view.body == Body::Directory);
+        // Of the directories only a held rename is named, which is how clients tell it from a deletion.
+        let is_named = !is_directory
+            || self.deletions.held.holds.get(&hold).is_some_and(|it| it.kind == HoldKind::Rules);
+        let path = if is_named { self.path_of_row(id)? } else { None };
+        let path = path.map(|path| path.as_bytes().into());
+        Ok(Some(HeldRow { hold, is_directory, is_overwritten: is_overwritten(&row), path }))
     }
 
     /// A page of the files of one hold, without the first `skip`. The first page fixes the list.

@@ -8,6 +8,7 @@
 //! `escaped` restores what passed before.
 
 mod bystanders;
+mod decisions;
 mod emptied;
 mod escaped;
 pub(super) mod exemptions;
@@ -24,14 +25,17 @@ mod replacements;
 mod repositories;
 mod rule_holds;
 mod services;
+mod summaries;
 mod vacancies;
 mod vanish;
 mod weigh;
 
+use self::decisions::Decisions;
 use self::held_deletions::HeldDeletions;
 use self::overwrite_count::Overwrites;
 use self::rejections::OpenRejections;
 use self::repositories::Repositories;
+use self::summaries::HoldSummaries;
 use self::vacancies::Vacancies;
 use crate::brake::BrakeRule;
 use crate::breaker::HoldRule;
@@ -43,7 +47,9 @@ pub(super) const MISSING_MS: u64 = 500;
 #[derive(Debug)]
 pub(super) struct Deletions {
     pub(super) held: HeldDeletions,
+    pub(super) decisions: Decisions,
     pub(super) rejections: OpenRejections,
+    summaries: HoldSummaries,
     overwrites: Overwrites,
     repositories: Repositories,
     vacancies: Vacancies,
@@ -54,7 +60,9 @@ impl Deletions {
     pub(super) fn new(rule: HoldRule, brake: BrakeRule) -> Self {
         Self {
             held: HeldDeletions::by(rule),
+            decisions: Decisions::default(),
             rejections: OpenRejections::default(),
+            summaries: HoldSummaries::default(),
             overwrites: Overwrites::by(brake),
             repositories: Repositories::default(),
             vacancies: Vacancies::default(),

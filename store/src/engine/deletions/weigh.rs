@@ -22,7 +22,7 @@ const GIT_MS_MAX: u64 = 30_000;
 impl Engine {
     /// Passes the fresh deletions to the outbox or holds them, if their series has ended.
     pub(in crate::engine) fn weigh_deletions(&mut self) -> Result<(), Fatal> {
-        if !self.may(Activity::Weigh) || !self.deletions.held.is_reported(self.clock.now_ms) {
+        if !self.may_weigh() || !self.deletions.held.is_reported(self.clock.now_ms) {
             return Ok(());
         }
         if self.pending.weighing_count() == 0 {
@@ -72,6 +72,11 @@ impl Engine {
             }
         }
         Ok(())
+    }
+
+    /// Further deletions must not join a hold that is decided, and a review must not end one that was rejected.
+    fn may_weigh(&self) -> bool {
+        self.may(Activity::Weigh) && self.deletions.decisions.is_empty()
     }
 
     /// Why the fresh deletions are decided now; `None` while they wait for more.
@@ -167,7 +172,7 @@ impl Engine {
     /// Releases the young holds of deletions whose files git still has, or that new files have replaced.
     pub(in crate::engine) fn review_holds(&mut self) -> Result<(), Fatal> {
         let (now_ms, rule) = (self.clock.now_ms, self.deletions.held.rule);
-        if !self.may(Activity::Weigh) || !self.deletions.held.begin_review(&self.pending, now_ms) {
+        if !self.may_weigh() || !self.deletions.held.begin_review(&self.pending, now_ms) {
             return Ok(());
         }
         self.recall_holds()?;
@@ -192,7 +197,7 @@ impl Engine {
         }
         for number in young {
             if self.deletions.held.is_mostly_replaced(number) {
-                self.release(self.pending.held_in(number).collect(), None)?;
+                self.release(self.pending.held_in(number).collect())?;
                 log::warn!("event=hold_ended hold={} why=replaced", self.hold_name(number));
             }
         }
@@ -219,7 +224,11 @@ impl Engine {
     pub(in crate::engine) fn guard_deadline(&self) -> Option<u64> {
         let review_ms = self.deletions.held.review_ms(self.deletions.vacancies.arrived_ms());
         let restore_ms = self.next_tick(self.deletions.rejections.has_to_send());
-        [review_ms, restore_ms, self.deletions.rejections.deadline()].into_iter().flatten().min()
+        let slice_ms = self.has_work_on_holds().then_some(self.clock.now_ms);
+        [review_ms, restore_ms, slice_ms, self.deletions.rejections.deadline()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     pub(super) fn folder_size(&self) -> FolderSize {

@@ -106,6 +106,8 @@ pub(in crate::engine) trait Circumstances {
     fn halts(&self) -> Gates;
     fn reason_of(&self, row: LocalId) -> Option<Wait>;
     fn name_of_hold(&self, number: u32) -> String;
+    /// Whether a person has decided about a hold that still has rows.
+    fn is_decided(&self, hold: u32) -> bool;
     /// Whether a held row is an overwrite.
     fn is_overwrite(&self, id: LocalId) -> bool;
     /// Whether a held row would ignore many files.
@@ -134,6 +136,10 @@ impl Explanation {
                 let why = Self::new(Reason::Weighed, "deleted; awaits the mass-deletion check");
                 // A long series of deletions waits for as long as other work may take at most.
                 Self { health: HealthRule::Patient, ..why }.needs(Activity::Weigh, gates)
+            }
+            Wait::Held(number) if facts.is_decided(number) => {
+                let why = Self::new(Reason::Weighed, "its hold is decided; awaits its turn");
+                Self { health: HealthRule::Patient, ..why }
             }
             Wait::Held(number) if facts.is_ignore_file(id) => {
                 Self::of_rules(facts.name_of_hold(number))

@@ -118,6 +118,11 @@ impl Pending {
         self.table.ids()
     }
 
+    /// The rows of [`Self::ids`] without those that only wait in a hold, of which there can be very many for days.
+    pub(super) fn ids_outside_holds(&self) -> impl Iterator<Item = LocalId> + '_ {
+        self.table.ids_outside_holds()
+    }
+
     /// The number of rows whose work goes on without a person's decision.
     pub(super) fn active_count(&self) -> usize {
         self.table.active_count()
@@ -440,6 +445,25 @@ impl Pending {
     /// The rows of a hold.
     pub(super) fn held_in(&self, number: u32) -> impl Iterator<Item = LocalId> + '_ {
         self.table.held_in(number)
+    }
+
+    /// The number of the hold that a row is in.
+    pub(super) fn hold_of(&self, id: LocalId) -> Option<u32> {
+        let Stage::Held(number) = self.stage(id) else { return None };
+        Some(number)
+    }
+
+    /// Takes the next row that has entered or left a hold, or has changed in one.
+    pub(super) fn next_held_change(&mut self) -> Option<LocalId> {
+        self.table.next_held_change()
+    }
+
+    pub(super) fn has_held_changes(&self) -> bool {
+        self.table.has_held_changes()
+    }
+
+    pub(super) fn held_count_in(&self, number: u32) -> usize {
+        self.table.held_count_in(number)
     }
 
     pub(super) fn held_count(&self) -> usize {

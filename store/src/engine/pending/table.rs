@@ -33,6 +33,8 @@ pub(super) struct WorkTable {
     idle: Vec<LocalId>,
     /// Rows whose record has changed, if they are listed.
     changed: Option<BTreeSet<LocalId>>,
+    /// Rows that have entered or left a hold, or have changed in one.
+    held_changes: BTreeSet<LocalId>,
     now_us: u64,
 }
 
@@ -139,7 +141,11 @@ impl WorkTable {
         if was_excused {
             work.since_ms = self.now_us / 1_000;
         }
-        self.indexes.replace(id, before, IndexEntries::of(work));
+        let after = IndexEntries::of(work);
+        self.indexes.replace(id, before, after);
+        if before.hold.is_some() || after.hold.is_some() {
+            self.held_changes.insert(id);
+        }
         if work.reason().is_none() && self.idle.last() != Some(&id) {
             self.idle.push(id);
         }
@@ -160,6 +166,14 @@ impl WorkTable {
 
     pub(super) fn take_changed(&mut self) -> BTreeSet<LocalId> {
         self.changed.as_mut().map(std::mem::take).unwrap_or_default()
+    }
+
+    pub(super) fn next_held_change(&mut self) -> Option<LocalId> {
+        self.held_changes.pop_first()
+    }
+
+    pub(super) fn has_held_changes(&self) -> bool {
+        !self.held_changes.is_empty()
     }
 
     /// Drops the records without work.
@@ -213,20 +227,33 @@ impl WorkTable {
         self.indexes.holds.get(&number).into_iter().flatten().copied()
     }
 
+    pub(super) fn held_count_in(&self, number: u32) -> usize {
+        self.indexes.holds.get(&number).map_or(0, BTreeSet::len)
+    }
+
     pub(super) fn active_count(&self) -> usize {
         self.indexes.active
     }
 
     /// All rows with work, each once: under the first group that has it, or with the outbox.
     pub(super) fn ids(&self) -> impl Iterator<Item = LocalId> + '_ {
-        let under = move |group: Option<Group>| {
-            move |id: &LocalId| self.get(*id).is_some_and(|work| listed_under(work) == group)
-        };
-        let of_group = move |group| self.members(group).filter(under(Some(group)));
-        let before = BEFORE_QUEUE.into_iter().flat_map(of_group);
-        before
-            .chain(self.queue().filter(under(None)))
-            .chain(AFTER_QUEUE.into_iter().flat_map(of_group))
+        self.ids_outside_holds().chain(self.listed_in(Group::Held))
+    }
+
+    /// The rows of [`Self::ids`] without those that only wait in a hold. It does not visit those.
+    pub(super) fn ids_outside_holds(&self) -> impl Iterator<Item = LocalId> + '_ {
+        let before = BEFORE_QUEUE.into_iter().flat_map(|group| self.listed_in(group));
+        let queued = self.queue().filter(|id| self.is_listed_under(*id, None));
+        let after = AFTER_QUEUE.into_iter().filter(|group| *group != Group::Held);
+        before.chain(queued).chain(after.flat_map(|group| self.listed_in(group)))
+    }
+
+    fn listed_in(&self, group: Group) -> impl Iterator<Item = LocalId> + '_ {
+        self.members(group).filter(move |id| self.is_listed_under(*id, Some(group)))
+    }
+
+    fn is_listed_under(&self, id: LocalId, group: Option<Group>) -> bool {
+        self.get(id).is_some_and(|work| listed_under(work) == group)
     }
 
     /// Checks that the indexes are those of the records, and that each row with work is listed once.

@@ -237,6 +237,10 @@ impl Circumstances for Halted {
         format!("node1-{number}")
     }
 
+    fn is_decided(&self, _: u32) -> bool {
+        false
+    }
+
     fn is_overwrite(&self, _: LocalId) -> bool {
         false
     }

@@ -8,6 +8,7 @@ use crate::breaker::HoldRule;
 use crate::engine::cluster::peer_requests::PeerResponse;
 use crate::engine::deletions::rejections::RESTORES_AWAITED_MS;
 use crate::engine::peer_message::PeerMessage;
+use crate::engine::pending::explanation::FlushRule;
 use crate::engine::ports::{Answer, HeldFiles, HoldChoice, HoldLine, Query};
 use crate::observation::{Hint, Sighting};
 use crate::series::PAUSE_MS;
@@ -101,6 +102,52 @@ fn what_is_rejected_comes_back() {
     fleet.converge();
     fleet.assert_same();
     assert_eq!(fleet.hosts[0].tree().len(), before.len() - 1, "and single deletions go on");
+}
+
+/// A hold of several slices, in directories of two levels.
+fn large_hold() -> (Fleet, usize) {
+    let mut fleet = fleet();
+    for directory in 0..30 {
+        std::fs::create_dir(fleet.hosts[1].path(&format!("d/sub{directory}"))).unwrap();
+        for file in 0..40 {
+            fleet.hosts[1]
+                .write(&format!("d/sub{directory}/{file}"), &format!("{directory} {file}"));
+        }
+    }
+    fleet.converge();
+    let rows = fleet.hosts[1].tree().len();
+    remove_all(&mut fleet);
+    (fleet, rows)
+}
+
+#[test]
+fn a_large_hold_is_decided_at_once_and_carried_out_in_slices() {
+    for is_approved in [true, false] {
+        let (mut fleet, rows) = large_hold();
+        let before = fleet.hosts[0].tree();
+        let [line] = &held(&mut fleet)[..] else { panic!("one hold") };
+        assert_eq!((line.files, line.directories), (1_210, 31));
+        assert_eq!(line.paths[..3], ["d/0", "top3", "d/1"].map(rel));
+
+        let engine = fleet.hosts[1].engine();
+        let all = HoldChoice::All;
+        let answer = if is_approved { engine.approve(&all) } else { engine.reject(&all) };
+        assert_eq!(answer.unwrap(), Answer::Decided { count: rows });
+        let left: Vec<_> = engine.pending.held_in(1).collect();
+        assert!(left.len() > rows / 2, "the request did more than a slice");
+        assert!(left.iter().all(|id| engine.flush_rule(*id) == FlushRule::Waits));
+        let status = engine.store_status().unwrap();
+        assert_eq!((status.held, status.holds.len()), (0, 0));
+        assert!(status.undecided >= u64::try_from(left.len()).unwrap());
+        assert!(matches!(engine.reject(&all).unwrap(), Answer::NoHold(_)));
+
+        for _ in 0..3 {
+            fleet.pass(1, 0);
+        }
+        fleet.converge();
+        fleet.assert_same();
+        assert_eq!(fleet.hosts[0].tree().len(), if is_approved { 0 } else { before.len() });
+    }
 }
 
 /// Whoever waits after a rejection waits for what comes back, whatever was told before.

@@ -1,0 +1,71 @@
+//! The approvals and rejections that are being carried out.
+//!
+//! A decision changes each row of its holds, which takes seconds for a large one. So it is answered at once, and done in
+//! slices. Its rows stay held until their turn. After a crash, those that were left are a hold again.
+
+use std::collections::{BTreeSet, BinaryHeap, VecDeque};
+
+use crate::breaker::Verdict;
+use crate::placed::LocalId;
+
+/// The next row of a decision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Turn {
+    /// It has not been looked at. If it is a deleted directory, it has to be [put off](Decisions::put_off).
+    First(LocalId),
+    /// A directory whose entries are done.
+    Last(LocalId),
+}
+
+#[derive(Debug)]
+struct Decision {
+    verdict: Verdict,
+    holds: Vec<u32>,
+    rows: BTreeSet<LocalId>,
+    /// By their depth.
+    directories: BinaryHeap<(usize, LocalId)>,
+}
+
+/// The open decisions, in the order in which they were made.
+#[derive(Debug, Default)]
+pub(in crate::engine) struct Decisions(VecDeque<Decision>);
+
+impl Decisions {
+    /// A person has decided about these rows, which are all that these holds have now.
+    pub(super) fn push(&mut self, verdict: Verdict, holds: Vec<u32>, rows: BTreeSet<LocalId>) {
+        self.0.push_back(Decision { verdict, holds, rows, directories: BinaryHeap::new() });
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether a hold is decided.
+    pub(in crate::engine) fn covers(&self, hold: u32) -> bool {
+        self.0.iter().any(|decision| decision.holds.contains(&hold))
+    }
+
+    /// Whether files are yet to be brought back.
+    pub(in crate::engine) fn has_rejection(&self) -> bool {
+        self.0.iter().any(|decision| decision.verdict == Verdict::Hold)
+    }
+
+    /// Takes the next row. A decision ends when this finds that it has none left.
+    pub(super) fn next(&mut self) -> Option<(Verdict, Turn)> {
+        while let Some(decision) = self.0.front_mut() {
+            let first = decision.rows.pop_first().map(Turn::First);
+            if let Some(turn) = first.or_else(|| Some(Turn::Last(decision.directories.pop()?.1))) {
+                return Some((decision.verdict, turn));
+            }
+            self.0.pop_front();
+        }
+        None
+    }
+
+    /// Has the row that was just taken come again after all files, and after the directories that are deeper.
+    pub(super) fn put_off(&mut self, id: LocalId, depth: usize) {
+        if let Some(decision) = self.0.front_mut() {
+            decision.directories.push((depth, id));
+        }
+    }
+}

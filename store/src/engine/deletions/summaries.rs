@@ -1,0 +1,123 @@
+//! The counts and the sample of each hold. They follow its rows one by one, so a status costs the same with any hold.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use foldhash::HashMap;
+
+use crate::placed::LocalId;
+
+/// Paths that a status names of a hold.
+const SAMPLE_MAX: usize = 5;
+
+/// What a summary knows of one row.
+#[derive(Clone, Debug)]
+pub(super) struct HeldRow {
+    pub(super) hold: u32,
+    pub(super) is_directory: bool,
+    pub(super) is_overwritten: bool,
+    /// Its path, unless the sample leaves it out.
+    pub(super) path: Option<Box<[u8]>>,
+}
+
+/// What a status says about one hold.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct HoldSummary {
+    pub(super) files: u64,
+    pub(super) directories: u64,
+    pub(super) overwritten: u64,
+    by_path: BTreeSet<(Box<[u8]>, LocalId)>,
+}
+
+impl HoldSummary {
+    /// Some of its rows. The first and the last in the order of paths come first, so that a client can tell which
+    /// directory holds them all.
+    pub(super) fn sample(&self) -> Vec<LocalId> {
+        let mut rows = self.by_path.iter().map(|(_, id)| *id);
+        let ends = [rows.next(), rows.next_back()];
+        ends.into_iter().flatten().chain(rows).take(SAMPLE_MAX).collect()
+    }
+
+    fn count_of(&mut self, row: &HeldRow) -> &mut u64 {
+        if row.is_directory { &mut self.directories } else { &mut self.files }
+    }
+}
+
+/// The summaries of all holds that have rows.
+#[derive(Debug, Default)]
+pub(super) struct HoldSummaries {
+    holds: BTreeMap<u32, HoldSummary>,
+    rows: HashMap<LocalId, HeldRow>,
+}
+
+impl HoldSummaries {
+    pub(super) fn get(&self, hold: u32) -> Option<&HoldSummary> {
+        self.holds.get(&hold)
+    }
+
+    /// Replaces what is known of a row. It is `None` if the row is in no hold.
+    pub(super) fn set(&mut self, id: LocalId, row: Option<HeldRow>) {
+        self.remove(id);
+        let Some(row) = row else { return };
+        let summary = self.holds.entry(row.hold).or_default();
+        *summary.count_of(&row) += 1;
+        summary.overwritten += u64::from(row.is_overwritten);
+        if let Some(path) = &row.path {
+            summary.by_path.insert((path.clone(), id));
+        }
+        self.rows.insert(id, row);
+    }
+
+    fn remove(&mut self, id: LocalId) {
+        let Some(row) = self.rows.remove(&id) else { return };
+        let Some(summary) = self.holds.get_mut(&row.hold) else { return };
+        *summary.count_of(&row) -= 1;
+        summary.overwritten -= u64::from(row.is_overwritten);
+        if let Some(path) = row.path {
+            summary.by_path.remove(&(path, id));
+        }
+        if summary.files + summary.directories == 0 {
+            self.holds.remove(&row.hold);
+        }
+        if self.rows.is_empty() {
+            self.rows.shrink_to_fit();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn any_row() -> impl Strategy<Value = HeldRow> {
+        let path = prop::option::of(prop::collection::vec(0..3_u8, 1..3));
+        (1..3_u32, any::<bool>(), any::<bool>(), path).prop_map(
+            |(hold, is_directory, is_overwritten, path)| HeldRow {
+                hold,
+                is_directory,
+                is_overwritten,
+                path: path.map(Into::into),
+            },
+        )
+    }
+
+    proptest! {
+        #[test]
+        fn a_summary_depends_only_on_the_present_rows(
+            changes in prop::collection::vec((0..8_u64, prop::option::of(any_row())), 0..60),
+        ) {
+            let mut followed = HoldSummaries::default();
+            let mut present = BTreeMap::new();
+            for (id, row) in changes {
+                followed.set(LocalId::new(id), row.clone());
+                present.insert(LocalId::new(id), row);
+            }
+            let mut fresh = HoldSummaries::default();
+            for (id, row) in present {
+                fresh.set(id, row);
+            }
+            prop_assert_eq!(followed.holds, fresh.holds);
+        }
+    }
+}
