@@ -1,5 +1,7 @@
 //! Work on a database, a cut or a patch that may take minutes, while the thread that wants it has to go on.
 
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, bounded};
@@ -23,6 +25,49 @@ impl Bell {
     pub(crate) fn ringer(&self) -> impl FnOnce() + Send + use<> {
         let ring = self.ring.clone();
         move || _ = ring.try_send(())
+    }
+}
+
+type DeferredJob = Box<dyn FnOnce() + Send>;
+
+/// Jobs that would get threads of their own. A simulation has one thread, so it runs each when its seed says so.
+#[derive(Clone, Default)]
+pub struct DeferredJobs(Arc<Mutex<Vec<DeferredJob>>>);
+
+impl fmt::Debug for DeferredJobs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("DeferredJobs").field(&self.count()).finish()
+    }
+}
+
+impl DeferredJobs {
+    fn waiting(&self) -> MutexGuard<'_, Vec<DeferredJob>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The number of jobs that wait.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.waiting().len()
+    }
+
+    /// Runs the job at this position among those that wait, if there is one.
+    pub fn run(&self, position: usize) {
+        let mut waiting = self.waiting();
+        if position < waiting.len() {
+            let job = waiting.remove(position);
+            drop(waiting);
+            job();
+        }
+    }
+
+    pub(crate) fn start<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Background<T> {
+        let (done, result) = bounded(1);
+        self.waiting().push(Box::new(move || drop(done.send(job()))));
+        Background(result)
     }
 }
 

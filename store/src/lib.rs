@@ -32,7 +32,7 @@
 //! Read the table in `types/src/reconcile.rs`, then `engine/mod.rs`, then the rules for conflicts in `agreed.rs`.
 
 pub mod agreed;
-mod background;
+pub mod background;
 pub mod checksums;
 mod compression;
 pub mod contents;

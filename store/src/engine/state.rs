@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use pickbox_raft::core::ids::{Incarnation, NodeId};
 
-use crate::background::Bell;
+use crate::background::{Bell, DeferredJobs};
 use crate::content_id::ContentId;
 use crate::engine::clients::Clients;
 use crate::engine::clock::Clock;
@@ -66,6 +66,8 @@ pub struct Engine {
     pub(super) cuts: Cuts,
     pub(super) mounts: Mounts,
     pub(super) bell: Bell,
+    /// Only a simulation has any.
+    pub(super) deferred_jobs: DeferredJobs,
     pub(super) metrics: Metrics,
 }
 

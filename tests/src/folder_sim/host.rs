@@ -1,5 +1,6 @@
 //! One node: its disk, its daemon, its users.
 
+mod patch_link;
 pub(super) mod patches;
 mod spares;
 mod worker;
@@ -15,6 +16,7 @@ use pickbox_store::agreed::level;
 use pickbox_store::breaker::HoldRule;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::contents::history::HistoryStore;
+use pickbox_store::contents::worker::patch_exchange::PatchExchange;
 use pickbox_store::engine::ports::{
     Answer, Freshness, Outgoing, Query, Request, StoreStatus, WatchRequest,
 };
@@ -31,6 +33,7 @@ use pickbox_store::owner::OwnerRule;
 use pickbox_store::syncer::{self, SyncDone, SyncJob};
 use pickbox_watch::simulated::Steps;
 
+use self::patch_link::PatchLink;
 use self::worker::Worker;
 use super::between::Between;
 use super::old_disks::DiskSnapshot;
@@ -51,6 +54,7 @@ pub(super) struct Up {
     sync: Option<SyncJob>,
     history: Arc<HistoryStore>,
     worker: Worker,
+    patch_link: PatchLink,
     /// Questions to the log for the index of a fresh read.
     reads: VecDeque<ReadId>,
     /// Messages to other engines that are not delivered yet.
@@ -218,7 +222,13 @@ impl Host {
         let quarantine = self.fs.folder("state/quarantine").map_err(failed)?;
         let now = epoch + Duration::from_micros(now_us);
         let watch = Steps::new(folder, vec![quarantine], now).map_err(|error| in_words(&error))?;
+        let staging = self.fs.folder("state/staging").and_then(|it| it.root().reopen());
+        let staging = Arc::new(staging.map_err(failed)?);
+        let folder = Arc::new(self.fs.folder("folder").map_err(failed)?);
+        let mut exchange = PatchExchange::new(history.patches().clone(), folder, staging.clone());
+        exchange.defer_jobs(engine.deferred_jobs().clone());
         Ok(Up {
+            patch_link: PatchLink::new(exchange, staging),
             engine,
             invariants: InvariantCheck::default(),
             watch,
@@ -464,7 +474,11 @@ impl Host {
     /// Whether the daemon has nothing left to do by itself.
     pub(super) fn is_idle(&self) -> bool {
         let Some(up) = &self.up else { return true };
-        self.has_seen_all() && up.worker.is_idle() && up.sync.is_none() && up.proposed.is_none()
+        self.has_seen_all()
+            && up.worker.is_idle()
+            && up.engine.deferred_jobs().count() == 0
+            && up.sync.is_none()
+            && up.proposed.is_none()
     }
 
     pub(super) fn takes_sightings(&self) -> bool {
@@ -578,7 +592,10 @@ impl Up {
                 }
                 Outgoing::Log(_) => {}
                 Outgoing::Watch(ask) => self.asks.push_back(ask),
-                Outgoing::Content(command) => self.worker.take(command),
+                Outgoing::Content(command) => {
+                    self.patch_link.command(&command);
+                    self.worker.take(command);
+                }
                 Outgoing::Sync(job) => self.sync = Some(job),
                 Outgoing::Peer(to, bytes) => self.messages.push_back((to, bytes)),
                 Outgoing::NodeStatus { to, number, store } => {

@@ -31,13 +31,15 @@ pub(super) enum Part {
     Send,
     Offer,
     Fetch,
+    /// A job on patches ends.
+    Job,
     Sync,
     /// The engine takes a turn without an event.
     Turn,
 }
 
 impl Part {
-    pub(super) const ALL: [Self; 10] = [
+    pub(super) const ALL: [Self; 11] = [
         Self::Look,
         Self::Hear,
         Self::Commit,
@@ -46,6 +48,7 @@ impl Part {
         Self::Send,
         Self::Offer,
         Self::Fetch,
+        Self::Job,
         Self::Sync,
         Self::Turn,
     ];
@@ -69,6 +72,7 @@ impl World {
             Part::Send => self.send(at)?,
             Part::Offer => self.offer(at)?,
             Part::Fetch => self.fetch(at)?,
+            Part::Job => self.end_job(at)?,
             Part::Sync => host.sync(now)? || host.end_scrub(now)? || host.verify_after_cut(now)?,
             Part::Turn => host.turn(now).map(|()| false)?,
         };

@@ -14,7 +14,7 @@ mod fsck;
 mod jobs;
 mod lists;
 mod pacer;
-mod patch_exchange;
+pub mod patch_exchange;
 mod patch_jobs;
 mod patches;
 mod peer_queues;

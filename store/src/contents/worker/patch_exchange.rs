@@ -11,11 +11,13 @@ use std::time::Duration;
 use pickbox_raft::core::ids::NodeId;
 
 use super::patch_jobs::{JobDone, Length, PatchJobs};
+use crate::background::DeferredJobs;
 use crate::content_id::ContentId;
+use crate::contents::file_hash::hash_file;
 use crate::contents::live_file::LiveFile;
 use crate::contents::machine::{Done, Machine, PullFailure, PullKey};
 use crate::contents::message::Message;
-use crate::contents::staging::{hash_file, staged_name};
+use crate::contents::staging::staged_name;
 use crate::contents::{ContentCommand, ContentEvent, FetchForm};
 use crate::folder::{Dir, File, Folder, FolderError};
 use crate::name::{Name, RelPath};
@@ -30,12 +32,38 @@ const WAITING_MAX: usize = 256;
 /// The paths whose newest version is remembered.
 const PATHS_MAX: usize = 4_096;
 
+/// What the exchange has to know of the protocol that moves the bytes.
+pub trait PatchTransfers {
+    /// The path of the offer that is being pulled. `None` once the pull has ended.
+    fn pulled_path(&self, key: PullKey) -> Option<&RelPath>;
+    /// The form in which a content is wanted, while it is being looked for on this host.
+    fn local_form(&self, content: ContentId) -> Option<FetchForm>;
+    /// Whether a content counts as being in staging.
+    fn is_staged(&self, content: ContentId) -> bool;
+}
+
+impl PatchTransfers for Machine {
+    fn pulled_path(&self, key: PullKey) -> Option<&RelPath> {
+        Self::pulled_path(self, key)
+    }
+
+    fn local_form(&self, content: ContentId) -> Option<FetchForm> {
+        Self::local_form(self, content)
+    }
+
+    fn is_staged(&self, content: ContentId) -> bool {
+        Self::is_staged(self, content)
+    }
+}
+
 /// What the worker has to do for the exchange.
 #[derive(Debug)]
-pub(super) enum PatchEffect {
-    /// Give these to the protocol.
+pub enum PatchEffect {
+    /// Give this result to the protocol.
     Done(Done),
+    /// Give this command to the protocol.
     Command(ContentCommand),
+    /// Tell the engine.
     Notify(ContentEvent),
     /// Send a message, with the bytes that follow it.
     Send(NodeId, Message, Vec<u8>),
@@ -103,7 +131,7 @@ struct Hint {
 
 /// See the module.
 #[derive(Debug)]
-pub(super) struct PatchExchange {
+pub struct PatchExchange {
     store: Arc<PatchStore>,
     folder: Arc<Folder>,
     staging: Arc<Dir>,
@@ -129,7 +157,9 @@ fn failure(error: PatchError) -> PullFailure {
 }
 
 impl PatchExchange {
-    pub(super) fn new(store: Arc<PatchStore>, folder: Arc<Folder>, staging: Arc<Dir>) -> Self {
+    /// An exchange with nothing under way.
+    #[must_use]
+    pub fn new(store: Arc<PatchStore>, folder: Arc<Folder>, staging: Arc<Dir>) -> Self {
         Self {
             store,
             folder,
@@ -149,24 +179,29 @@ impl PatchExchange {
         }
     }
 
+    /// Leaves its jobs to a simulation, in place of threads.
+    pub fn defer_jobs(&mut self, jobs: DeferredJobs) {
+        self.jobs.deferred = Some(jobs);
+    }
+
     /// Takes all steps that are possible now. `peers` are the connected ones.
-    pub(super) fn advance(
+    pub fn advance(
         &mut self,
-        machine: &Machine,
+        transfers: &impl PatchTransfers,
         peers: &[NodeId],
         now: Duration,
     ) -> Vec<PatchEffect> {
-        self.arrivals.retain(|key, _| machine.pulled_path(*key).is_some());
+        self.arrivals.retain(|key, _| transfers.pulled_path(*key).is_some());
         self.wishes
-            .retain(|version, it| it.is_being_written || machine.local_form(*version).is_some());
+            .retain(|version, it| it.is_being_written || transfers.local_form(*version).is_some());
         while let Some(done) = self.jobs.next_result() {
-            self.take_result(done, machine, now);
+            self.take_result(done, transfers, now);
         }
         for key in self.arrivals.keys().copied().collect::<Vec<_>>() {
-            self.advance_arrival(key, machine);
+            self.advance_arrival(key, transfers);
         }
         for version in self.wishes.keys().copied().collect::<Vec<_>>() {
-            self.advance_wish(version, machine);
+            self.advance_wish(version, transfers);
         }
         for version in self.catch_ups.keys().copied().collect::<Vec<_>>() {
             self.advance_catch_up(version, peers, now);
@@ -175,8 +210,8 @@ impl PatchExchange {
     }
 
     /// Lets go of what is no longer needed, and begins the repair of damaged patches.
-    pub(super) fn keep_up(&mut self, machine: &Machine, now: Duration) {
-        self.held.retain(|patch, _| machine.is_staged(*patch));
+    pub fn keep_up(&mut self, transfers: &impl PatchTransfers, now: Duration) {
+        self.held.retain(|patch, _| transfers.is_staged(*patch));
         self.hints.retain(|version, _| self.wishes.contains_key(version));
         self.made.retain(|_, (_, used)| now < *used + MADE_KEPT);
         if self.catch_ups.is_empty() {
@@ -203,17 +238,18 @@ impl PatchExchange {
         }
     }
 
-    pub(super) fn hint(&mut self, version: ContentId, path: RelPath, basis: Option<ContentId>) {
+    /// The engine wants a version for the file at this path, which has the content `basis` here.
+    pub fn hint(&mut self, version: ContentId, path: RelPath, basis: Option<ContentId>) {
         self.hints.insert(version, Hint { path: Some(path), basis });
     }
 
     /// The engine wants a version that is named by a tree.
-    pub(super) fn wish(&mut self, version: ContentId, size: u64) {
+    pub fn wish(&mut self, version: ContentId, size: u64) {
         self.wishes.entry(version).or_insert(Wish { size, is_being_written: false });
     }
 
     /// Takes up a message if it is about patches.
-    pub(super) fn take_message(&mut self, from: NodeId, message: &Message, payload: &[u8]) {
+    pub fn take_message(&mut self, from: NodeId, message: &Message, payload: &[u8]) {
         match *message {
             Message::Patch { id, version } => {
                 let key = PullKey::Offer { origin: from, id };
@@ -244,7 +280,7 @@ impl PatchExchange {
     }
 
     /// Requests to a peer may be lost.
-    pub(super) fn reconnected(&mut self, peer: NodeId) {
+    pub fn reconnected(&mut self, peer: NodeId) {
         for catch_up in self.catch_ups.values_mut() {
             if matches!(catch_up.stage, Stage::Asked { .. })
                 && catch_up.asked.pop_if(|it| *it == peer).is_some()
@@ -260,7 +296,7 @@ impl PatchExchange {
     }
 
     /// Takes an event for the engine if it is about a patch that this host has asked for. Returns whether it is.
-    pub(super) fn take_event(&mut self, event: &ContentEvent) -> bool {
+    pub fn take_event(&mut self, event: &ContentEvent) -> bool {
         let (ContentEvent::Fetched(patch) | ContentEvent::FetchFailed { content: patch, .. }) =
             *event
         else {
@@ -291,7 +327,7 @@ impl PatchExchange {
     }
 
     /// Such a pull has all bytes, in this file of staging.
-    pub(super) fn arrived(&mut self, key: PullKey, name: &Name, content: (ContentId, u64)) -> Done {
+    pub fn arrived(&mut self, key: PullKey, name: &Name, content: (ContentId, u64)) -> Done {
         let file = self.store.scratch(&self.staging);
         let header = self
             .staging
@@ -307,7 +343,8 @@ impl PatchExchange {
     }
 
     /// A patch that was made for a peer.
-    pub(super) fn open_made(&self, patch: ContentId) -> Option<File> {
+    #[must_use]
+    pub fn open_made(&self, patch: ContentId) -> Option<File> {
         self.made.get(&patch)?.0.duplicate().ok()
     }
 
@@ -330,8 +367,8 @@ impl PatchExchange {
         let make = move || {
             let file = scratch.create()?;
             store.write_patch((&scratch.dir, &file), &summary, hold.version)?;
-            let (content, size) = hash_file(&file)?;
-            Ok((file, content, size))
+            let (hash, size) = hash_file(&file)?;
+            Ok((file, hash.into_id(), size))
         };
         self.jobs.add(Length::Long, move || JobDone::Made(peer, version, make()));
     }
@@ -340,7 +377,7 @@ impl PatchExchange {
         self.arrivals.values().any(|it| it.version == version)
     }
 
-    fn advance_arrival(&mut self, key: PullKey, machine: &Machine) {
+    fn advance_arrival(&mut self, key: PullKey, transfers: &impl PatchTransfers) {
         let Some(Arrival { version, whole: Some(WholePatch { header, file, .. }) }) =
             self.arrivals.get_mut(&key)
         else {
@@ -359,18 +396,18 @@ impl PatchExchange {
             Some(former) if self.arrivals.range(..key).any(|(_, it)| it.version == former) => {}
             Some(former) => self.catch_up(
                 (former, header.size),
-                Hint { path: machine.pulled_path(key).cloned(), basis: None },
+                Hint { path: transfers.pulled_path(key).cloned(), basis: None },
             ),
         }
     }
 
-    fn advance_wish(&mut self, version: ContentId, machine: &Machine) {
+    fn advance_wish(&mut self, version: ContentId, transfers: &impl PatchTransfers) {
         let (hold, is_arriving) = (self.store.hold(version), self.is_arriving(version));
         let Some(wish) = self.wishes.get_mut(&version).filter(|it| !it.is_being_written) else {
             return;
         };
         match hold {
-            Some(_) if machine.local_form(version) == Some(FetchForm::StagedOrPatches) => {
+            Some(_) if transfers.local_form(version) == Some(FetchForm::StagedOrPatches) => {
                 self.wishes.remove(&version);
                 self.effects.push(PatchEffect::Done(Done::Passed(version)));
                 self.effects.push(PatchEffect::Notify(ContentEvent::Patchable(version)));
@@ -464,7 +501,7 @@ impl PatchExchange {
         self.newest.extend(path.map(|path| (path, version)));
     }
 
-    fn take_result(&mut self, done: JobDone, machine: &Machine, now: Duration) {
+    fn take_result(&mut self, done: JobDone, transfers: &impl PatchTransfers, now: Duration) {
         match done {
             JobDone::Accepted(pull, result) => {
                 let Some(WholePatch { content: (content, size), .. }) =
@@ -474,7 +511,7 @@ impl PatchExchange {
                 };
                 let done = match result {
                     Ok(hold) => {
-                        self.note_newest(machine.pulled_path(pull).cloned(), hold.version);
+                        self.note_newest(transfers.pulled_path(pull).cloned(), hold.version);
                         self.held.insert(content, hold);
                         Done::Stored { pull, content, size }
                     }
@@ -510,7 +547,7 @@ impl PatchExchange {
                     Vec::new(),
                 ));
             }
-            JobDone::Written(version, result) => self.written(version, result, machine),
+            JobDone::Written(version, result) => self.written(version, result, transfers),
             JobDone::Checked(bytes) => {
                 (self.is_checking, self.checked_bytes) = (false, bytes);
                 self.found_damaged = self.store.damaged().into_iter().map(|(it, _)| it).collect();
@@ -524,9 +561,9 @@ impl PatchExchange {
         &mut self,
         version: ContentId,
         result: Result<Scratch, PatchError>,
-        machine: &Machine,
+        transfers: &impl PatchTransfers,
     ) {
-        let wish = self.wishes.remove(&version).filter(|_| machine.local_form(version).is_some());
+        let wish = self.wishes.remove(&version).filter(|_| transfers.local_form(version).is_some());
         let (Some(Wish { size, .. }), Some(name)) = (wish, staged_name(version)) else { return };
         let named = result.and_then(|file| {
             match file.dir.rename_no_replace(&file.name, &file.dir, &name) {

@@ -6,7 +6,7 @@ use std::fmt;
 use crossbeam_channel::{Receiver, Sender, bounded};
 use pickbox_raft::core::ids::NodeId;
 
-use crate::background::Background;
+use crate::background::{Background, DeferredJobs};
 use crate::content_id::ContentId;
 use crate::contents::machine::PullKey;
 use crate::folder::File;
@@ -59,6 +59,8 @@ pub(super) struct PatchJobs {
     done: (Sender<Ended>, Receiver<Ended>),
     /// The result that ended the worker's sleep.
     pub(super) first: Option<Ended>,
+    /// Where a simulation takes the jobs from.
+    pub(super) deferred: Option<DeferredJobs>,
 }
 
 impl fmt::Debug for PatchJobs {
@@ -74,6 +76,7 @@ impl Default for PatchJobs {
             long: Lane::default(),
             done: bounded(2 * RUNNING_MAX),
             first: None,
+            deferred: None,
         }
     }
 }
@@ -104,8 +107,12 @@ impl PatchJobs {
             lane.running += 1;
             // Nobody takes the result once the worker has ended.
             let job = move || drop(done.send((length, work())));
-            // Tests have one thread, so that a seed always gives the same run.
-            if cfg!(test) { job() } else { drop(Background::start(job)) }
+            match &self.deferred {
+                Some(deferred) => drop(deferred.start(job)),
+                // Tests have one thread, so that a seed always gives the same run.
+                None if cfg!(test) => job(),
+                None => drop(Background::start(job)),
+            }
         }
     }
 

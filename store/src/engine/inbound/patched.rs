@@ -12,7 +12,7 @@ use std::time::Duration;
 use rustix::io::Errno;
 
 use super::patch_writes::{Built, InPlace, Start, build, open_quietly, write_in_place};
-use crate::background::Background;
+use crate::background::{Background, DeferredJobs};
 use crate::content_id::ContentId;
 use crate::contents::live_file::LiveFile;
 use crate::contents::staging::LEFT_BYTES;
@@ -33,13 +33,19 @@ use crate::record::{Attributes, Body, FileId, Record};
 const CLOSE_WAIT_MS: u64 = 500;
 
 impl Engine {
+    /// The jobs on patches that a simulation has to run. A pass has to follow each.
+    #[must_use]
+    pub fn deferred_jobs(&self) -> &DeferredJobs {
+        &self.deferred_jobs
+    }
+
     /// Runs a job, and wakes the engine when it is done.
     fn start_patch_job<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Background<T> {
         if self.disk.folder.is_simulated() {
-            return Background::done(job());
+            return self.deferred_jobs.start(job);
         }
         let bell = self.bell.ringer();
         Background::start_then(job, bell)

@@ -13,7 +13,7 @@ use pickbox_raft::api::Command;
 use pickbox_raft::core::ids::{Index as LogIndex, Serial};
 use pickbox_raft::core::log::{Payload, Proposal};
 
-use crate::background::Bell;
+use crate::background::{Bell, DeferredJobs};
 use crate::engine::clients::Clients;
 use crate::engine::clock::Clock;
 use crate::engine::cluster::{ClusterState, Metrics, founding_mark};
@@ -148,6 +148,7 @@ impl Engine {
             cuts: Cuts::default(),
             mounts,
             bell: Bell::default(),
+            deferred_jobs: DeferredJobs::default(),
             scrubs: Scrubs::default(),
             forgetting: Forgetting::default(),
             order: Order::default(),

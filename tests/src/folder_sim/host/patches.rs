@@ -1,41 +1,29 @@
-//! Stands in for the exchange of patches. The stores are real, so each of their calls can fail or be a daemon's last.
+//! Carries patches between the hosts, and ends the background jobs on them at moments that the seed chooses. The stores and
+//! the [exchange](super::patch_link) are real, so each of their calls can fail or be a daemon's last.
 //!
 //! Unlike other contents, a patched version is only where a host has stored it.
 
 use std::sync::Arc;
 
+use pickbox_raft::core::ids::NodeId;
 use pickbox_store::content_id::ContentId;
-use pickbox_store::contents::staging::staged_name;
-use pickbox_store::contents::{ContentEvent, FetchForm, Reading};
+use pickbox_store::contents::message::OfferId;
+use pickbox_store::contents::{ContentEvent, Reading};
 use pickbox_store::engine::Event;
-use pickbox_store::folder::{Dir, File, FolderError};
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::patches::{PatchError, PatchStore, Summary};
+use pickbox_store::patches::{PatchError, PatchStore};
 
 use super::Host;
+use super::patch_link::{Errand, OfferedPatch, PatchLink, Peers};
 use crate::folder_sim::disk::plain;
 use crate::folder_sim::world::World;
 
 const ACCEPTED: &str = "patches: one is accepted";
 const CAUGHT_UP: &str = "patches: a host catches up";
 const WHOLE: &str = "patches: a version is written whole";
-pub(in crate::folder_sim) const KINDS: &[&str] = &[ACCEPTED, CAUGHT_UP, WHOLE];
-
-const BYTES_MAX: usize = 1 << 24;
-
-/// A file in staging, which is removed when this is dropped.
-struct Draft {
-    dir: Dir,
-    name: Name,
-    file: File,
-}
-
-impl Drop for Draft {
-    fn drop(&mut self) {
-        // The next start removes it otherwise.
-        let _ = self.dir.unlink(&self.name);
-    }
-}
+const JOB_WAITS: &str = "patches: a job takes its time";
+const OVERTAKEN: &str = "patches: a job ends before an earlier one";
+pub(in crate::folder_sim) const KINDS: &[&str] =
+    &[ACCEPTED, CAUGHT_UP, WHOLE, JOB_WAITS, OVERTAKEN];
 
 impl Host {
     /// Its patches, while its daemon lives.
@@ -44,50 +32,10 @@ impl Host {
         Some(up.history.patches().clone())
     }
 
-    fn draft(&self) -> Result<Draft, PatchError> {
-        let dir = self.fs.folder("state/staging")?.root().reopen()?;
-        let name = Name::made("t.draft.exchange".to_owned());
-        Ok(Draft { file: dir.create_anew(&name)?, dir, name })
-    }
-
-    fn accept(&self, patch: &[u8], version: ContentId) -> Result<(), PatchError> {
-        let (store, draft) = (self.patches().ok_or(PatchError::Lacking)?, self.draft()?);
-        draft.file.write_all_at(patch, 0)?;
-        store.accept((&draft.dir, &draft.name), version).map(drop)
-    }
-
-    /// Gets a version from a peer. It begins from the basis if it has that, or else from the file at the path.
-    fn catch_up(
-        &self,
-        peer: &Self,
-        version: ContentId,
-        (path, basis): (&RelPath, Option<ContentId>),
-    ) -> Result<(), PatchError> {
-        let (own, theirs) = self.patches().zip(peer.patches()).ok_or(PatchError::Lacking)?;
-        let import = || {
-            let (parent, name) = path.split()?;
-            let file = self.open_folder().ok()?.dir(&parent).ok()?.open_read(&name).ok()?;
-            own.import(&file, file.stat().ok()?.size).ok()
-        };
-        let start = basis.and_then(|it| own.hold(it)).or_else(import);
-        let summary = start.as_ref().map(|it| own.summary(it.version, (version, 1 << 17)));
-        let draft = peer.draft()?;
-        theirs.write_patch(
-            (&draft.dir, &draft.file),
-            &summary.unwrap_or(Ok(Summary::default()))?,
-            version,
-        )?;
-        self.accept(&draft.file.read_up_to(BYTES_MAX)?, version)
-    }
-
-    fn stage_whole(&self, version: ContentId) -> Result<(), PatchError> {
-        let (store, name) = self.patches().zip(staged_name(version)).ok_or(PatchError::Lacking)?;
-        let draft = self.draft()?;
-        store.write_version((&draft.dir, &draft.file), None, version)?;
-        match draft.dir.rename_no_replace(&draft.name, &draft.dir, &name) {
-            Ok(()) | Err(FolderError::Exists(_)) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+    /// Its exchange, while its daemon lives.
+    fn link(&mut self) -> Option<&mut PatchLink> {
+        let life = self.fs.life();
+        self.up.as_mut().filter(|up| up.life == life).map(|up| &mut up.patch_link)
     }
 
     /// No kill, power cut or full disk has left a damaged patch.
@@ -107,80 +55,160 @@ impl Host {
 }
 
 impl World {
-    /// If the next offer of a host is a patch: whether the offer has ended. Some peers miss it, as far as a majority remains.
+    /// The other hosts that one can reach, by their positions.
+    fn reachable_from(&self, at: usize) -> Vec<usize> {
+        let is_there = |host: &Host| !host.is_cut_off && host.patches().is_some();
+        let others = self.hosts.iter().filter(|host| host.at != at && is_there(host));
+        others.filter(|_| is_there(&self.hosts[at])).map(|host| host.at).collect()
+    }
+
+    /// Lets the exchange of a host take all steps that it can. Returns whether a version has come.
+    fn advance_exchange(&mut self, at: usize) -> Result<bool, String> {
+        let reachable = self.reachable_from(at).into_iter().map(|peer| &self.hosts[peer]);
+        let peers: Peers = reachable.map(|host| (host.id, host.incarnation())).collect();
+        let Some(link) = self.hosts[at].link() else { return Ok(false) };
+        let come = link.advance(peers, self.now_us);
+        let has_come = !come.is_empty();
+        for (version, event) in come {
+            if self.hosts[at].is_down() {
+                break;
+            }
+            if matches!(event, ContentEvent::Fetched(_)) {
+                self.report.tally.note(WHOLE);
+            }
+            if let Some(up) = &mut self.hosts[at].up {
+                up.worker.wanted.retain(|(wanted, _)| *wanted != version);
+            }
+            self.hosts[at].give(self.now_us, Event::Content(event))?;
+        }
+        Ok(has_come)
+    }
+
+    /// May end one of the jobs that a host's engine or exchange has begun. Returns whether anything happened.
+    pub(in crate::folder_sim) fn end_job(&mut self, at: usize) -> Result<bool, String> {
+        let has_come = self.advance_exchange(at)?;
+        if self.hosts[at].is_down() {
+            return Ok(false);
+        }
+        let jobs = self.hosts[at].up.as_ref().map(|up| up.engine.deferred_jobs().clone());
+        let Some(jobs) = jobs.filter(|jobs| jobs.count() > 0) else { return Ok(has_come) };
+        if self.random.per_mille(250) {
+            self.report.tally.note(JOB_WAITS);
+            return Ok(has_come);
+        }
+        let positions: Vec<_> = (0..jobs.count()).collect();
+        let position = self.random.pick(&positions).unwrap_or(0);
+        if position > 0 {
+            self.report.tally.note(OVERTAKEN);
+        }
+        jobs.run(position);
+        // The watcher or the log may come before the engine has heard of the result.
+        if !self.hosts[at].is_down() && self.random.per_mille(700) {
+            self.hosts[at].turn(self.now_us)?;
+        }
+        Ok(true)
+    }
+
+    /// If the next offer of a host is a patch: whether it has got further. Some peers miss it, as far as a majority remains.
     pub(in crate::folder_sim) fn offer_patch(&mut self, at: usize) -> Result<Option<bool>, String> {
-        let next = self.hosts[at].up.as_ref().and_then(|up| up.worker.offers.front().cloned());
-        let Some((Reading::Patch(version), offer)) = next.map(|it| (it.reading, it)) else {
+        let writer = &self.hosts[at];
+        let Some(offer) = writer.up.as_ref().and_then(|up| up.worker.offers.front().cloned())
+        else {
             return Ok(None);
         };
-        let (writer, mut holders) = (&self.hosts[at], vec![self.hosts[at].id]);
-        let (Ok((stat, Some(patch))), Some(place)) =
+        let Reading::Patch(version) = offer.reading else { return Ok(None) };
+        let (Ok((stat, Some(bytes))), Some(place)) =
             (writer.read_offered(&offer), offer.file.path())
         else {
             return Ok(None);
         };
-        let mut others: Vec<_> =
-            self.hosts.iter().filter(|it| offer.peers.contains(&it.id) && !it.is_cut_off).collect();
-        if self.random.per_mille(500) {
-            others.reverse();
-        }
-        for peer in others {
-            if offer.quorum.satisfied(|id| holders.contains(&id)) && self.random.per_mille(300) {
-                break;
-            }
-            let kind = match peer.accept(&patch, version) {
-                Err(PatchError::Lacking) => {
-                    peer.catch_up(writer, version, (place, offer.basis)).map(|()| CAUGHT_UP)
+        let id = OfferId { incarnation: writer.incarnation(), ticket: offer.ticket };
+        let patch = OfferedPatch { origin: writer.id, id, path: place.clone(), version, bytes };
+
+        let mut holders: Vec<NodeId> = vec![writer.id];
+        let mut lacking = Vec::new();
+        for peer in self.reachable_from(at) {
+            let host = &mut self.hosts[peer];
+            let (node, has_room) = (host.id, !host.is_full());
+            match host.link().filter(|_| offer.peers.contains(&node)) {
+                Some(link) if link.has_stored(patch.key()) => holders.push(node),
+                // A full disk gets one attempt, or the hosts would never come to rest.
+                Some(link) if link.wants(patch.key(), if has_room { self.now_us } else { 0 }) => {
+                    lacking.push(peer);
                 }
-                other => other.map(|()| ACCEPTED),
-            };
-            if let Ok(kind) = kind {
-                self.report.tally.note(kind);
-                holders.push(peer.id);
+                _ => {}
             }
+        }
+        let is_held = offer.quorum.satisfied(|id| holders.contains(&id));
+        if !is_held {
+            let mut receivers = lacking.clone();
+            if lacking.len() > 1 && self.random.per_mille(300) {
+                receivers = self.random.pick(&lacking).into_iter().collect();
+            }
+            for peer in &receivers {
+                if let Some(link) = self.hosts[*peer].link() {
+                    link.receive(&patch, self.now_us);
+                }
+            }
+            if let Some(up) = &mut self.hosts[at].up {
+                up.worker.offers.rotate_left(1);
+            }
+            return Ok(Some(!receivers.is_empty()));
         }
         let Some(up) = &mut self.hosts[at].up else { return Ok(Some(false)) };
-        if !offer.quorum.satisfied(|id| holders.contains(&id)) {
-            up.worker.offers.rotate_left(1);
-            return Ok(Some(false));
-        }
         up.worker.offers.pop_front();
-        let (ticket, content) = (offer.ticket, ContentId::of(&patch));
-        let held = ContentEvent::Held { ticket, content, size: stat.size, stat, holders };
+        self.report.tally.note(ACCEPTED);
+        let content = ContentId::of(&patch.bytes);
+        let held =
+            ContentEvent::Held { ticket: offer.ticket, content, size: stat.size, stat, holders };
         self.offered.insert(plain(version));
         self.hosts[at].give(self.now_us, Event::Content(held)).map(|()| Some(true))
     }
 
-    /// Brings a host one version that it wants and some host has as patches. Returns whether there was one.
+    /// Does one errand of a host's exchange, or repeats a fetch that can succeed now. Returns whether there was one.
     pub(in crate::folder_sim) fn fetch_patched(&mut self, at: usize) -> Result<bool, String> {
-        let host = &self.hosts[at];
-        let Some((up, own)) = host.up.as_ref().zip(host.patches()) else { return Ok(false) };
-        let bring = |&(version, form): &(ContentId, FetchForm)| {
-            let mut kinds = Vec::new();
-            if !own.has(version) {
-                let (path, basis) = up.worker.hints.get(&version).cloned().unwrap_or_default();
-                let has_it =
-                    |it: &&Host| !it.is_cut_off && it.patches().is_some_and(|it| it.has(version));
-                host.catch_up(self.hosts.iter().find(has_it)?, version, (&path, basis)).ok()?;
-                kinds.push(CAUGHT_UP);
-            }
-            if form == FetchForm::StagedOrPatches {
-                return Some((version, ContentEvent::Patchable(version), kinds));
-            }
-            host.stage_whole(version).ok()?;
-            kinds.push(WHOLE);
-            Some((version, ContentEvent::Fetched(version), kinds))
+        let has_repeated = self.repeat_wishes(at);
+        let has_come = self.advance_exchange(at)?;
+        let Some((node, errand)) = self.hosts[at].link().and_then(PatchLink::next_errand) else {
+            return Ok(has_repeated || has_come);
         };
-        let Some((version, event, kinds)) = up.worker.wanted.iter().find_map(bring) else {
-            return Ok(false);
-        };
-        for kind in kinds {
-            self.report.tally.note(kind);
+        let from = self.hosts[at].id;
+        let is_reachable = self.reachable_from(at).iter().any(|peer| self.hosts[*peer].id == node);
+        let peer = self.hosts.iter_mut().find(|host| host.id == node).and_then(Host::link);
+        match errand {
+            Errand::Send(message, payload) => match peer {
+                Some(peer) if is_reachable => peer.take_message(from, &message, &payload),
+                Some(peer) => peer.lose(from),
+                None => {}
+            },
+            Errand::Fetch(patch) => {
+                let bytes = peer.filter(|_| is_reachable).and_then(|peer| peer.made(patch));
+                if bytes.is_some() {
+                    self.report.tally.note(CAUGHT_UP);
+                }
+                if let Some(link) = self.hosts[at].link() {
+                    link.fetched(patch, bytes.as_deref());
+                }
+            }
         }
-        if let Some(up) = &mut self.hosts[at].up {
-            up.worker.wanted.retain(|(it, _)| *it != version);
+        if !is_reachable && let Some(link) = self.hosts[at].link() {
+            link.lose(node);
         }
-        self.hosts[at].give(self.now_us, Event::Content(event)).map(|()| true)
+        Ok(true)
+    }
+
+    /// A daemon repeats a failed fetch for ever. Here that is left out while it must fail, so that the hosts come to rest.
+    fn repeat_wishes(&mut self, at: usize) -> bool {
+        let sources = self.reachable_from(at).into_iter().chain([at]);
+        let stores: Vec<_> = sources.filter_map(|host| self.hosts[host].patches()).collect();
+        let has_room = !self.hosts[at].is_full();
+        let Some(link) = self.hosts[at].link().filter(|_| has_room) else { return false };
+        let mut due = link.due_wishes(self.now_us);
+        due.retain(|version| stores.iter().any(|store| store.has(*version)));
+        for version in &due {
+            link.wish_again(*version);
+        }
+        !due.is_empty()
     }
 
     /// The bytes of a version that no host has as patches, if some file has them.

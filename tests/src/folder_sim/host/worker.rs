@@ -1,6 +1,6 @@
 //! Stands in for the content worker: it ends offers and brings contents, each in one step.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use pickbox_raft::core::ids::Index;
 use pickbox_store::content_id::{ContentId, INLINE_BYTES_MAX};
@@ -11,7 +11,6 @@ use pickbox_store::contents::{
 };
 use pickbox_store::engine::Event;
 use pickbox_store::folder::{FolderError, NewFile, Properties, Stat};
-use pickbox_store::name::RelPath;
 use pickbox_store::scrub::{ScrubKind, ScrubReport};
 use pickbox_store::time::Time;
 use pickbox_store::xattr::Xattrs;
@@ -25,8 +24,6 @@ use crate::folder_sim::services::recovered;
 pub(super) struct Worker {
     pub(super) offers: VecDeque<OfferRequest>,
     pub(super) wanted: VecDeque<(ContentId, FetchForm)>,
-    /// The file for which each patched version is wanted, and its content here.
-    pub(super) hints: BTreeMap<ContentId, (RelPath, Option<ContentId>)>,
     scrub: Option<ScrubKind>,
     /// When the power cut was noticed whose old versions have to be read.
     cut: Option<Time>,
@@ -45,9 +42,6 @@ impl Worker {
                 self.wanted.push_back((content, form));
             }
             ContentCommand::Release(content) => self.wanted.retain(|(it, _)| *it != content),
-            ContentCommand::PatchHint(version, path, basis) => {
-                self.hints.insert(version, (path, basis));
-            }
             ContentCommand::Scrub(kind) => self.scrub = Some(kind),
             ContentCommand::VerifyAfterOutage(noticed) => self.cut = Some(noticed),
             ContentCommand::VerifyCopies(snapshot) => self.copies = Some(snapshot),
@@ -169,6 +163,7 @@ impl Host {
         if let Some(up) = &mut self.up {
             let takes_bytes = up.worker.wanted.contains(&(content, FetchForm::StagedOrBytes));
             up.worker.wanted.retain(|(wanted, _)| *wanted != content);
+            up.patch_link.command(&ContentCommand::Release(content));
             if takes_bytes && u64::try_from(bytes.len()).is_ok_and(|len| len <= INLINE_BYTES_MAX) {
                 let event = ContentEvent::Bytes(content, bytes.to_vec());
                 return self.give(now_us, Event::Content(event));
