@@ -327,10 +327,13 @@ test-kernel: $(BUILT) ## run the short cluster test on Debian's kernel (6.1 on D
 	tests/system/kernel $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))kernel $(T)
 
 ##@ Benchmarks
-.PHONY: bench bench-bursts bench-busy bench-catch-up bench-copies bench-costly bench-cuts bench-growth bench-hooks bench-mirrors bench-nodes bench-past bench-scan bench-transfers
+.PHONY: bench bench-ageing bench-bursts bench-busy bench-catch-up bench-copies bench-costly bench-cuts bench-growth bench-hooks bench-mirrors bench-nodes bench-past bench-scan bench-transfers
 
-bench: build ## run the benchmarks, some minutes; every bench target but bench-cuts takes AGAINST=COMMIT ROUNDS=3
+bench: build ## run the benchmarks, some minutes; every bench target but bench-ageing and bench-cuts takes AGAINST=COMMIT ROUNDS=3
 	$(BENCH)
+
+bench-ageing: $(if $(PICKBOX),,$(BUILT)) ## measure whether the cuts of a PostgreSQL stay quick, and check its past (FS="xfs ext4 btrfs" MINUTES= MB=2000); needs root, 15 GB and two hours
+	PICKBOX=$(PROGRAM) tests/system/bench-ageing
 
 bench-bursts: build ## measure many small files, also while another node edits once a second (FILES=10000); FILES=100000 takes over 10 minutes
 	$(BENCH) bursts

@@ -1,4 +1,4 @@
-# What tests/system/applications and tests/system/bench-cuts do outside the namespaces of a run.
+# What tests/system/applications and the benchmarks beside it do outside the namespaces of a run.
 # shellcheck shell=bash disable=SC2154
 
 usage_error() { echo "$0: $*" >&2; exit 64; }

@@ -31,7 +31,7 @@ new_host() {
   case $2 in
     # Otherwise the kernel would write these in the background, during a measurement.
     ext4) mkfs.ext4 -q -E lazy_itable_init=0,lazy_journal_init=0 "${image[$1]}" ;;
-    xfs) mkfs.xfs -q "${image[$1]}" ;;
+    xfs | btrfs) "mkfs.$2" -q "${image[$1]}" >/dev/null ;;
   esac
   new_boot_id "$1"
 }

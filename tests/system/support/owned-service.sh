@@ -41,6 +41,8 @@ start_daemon() {
     --history-size 256M --log-level "${LOG_LEVEL:-info}" "${@:2}"
 }
 
+daemon_of() { pgrep --oldest --ns "${init[$1]}" --nslist pid -x pickboxd; }
+
 # The loop stands for the Restart=always of a unit.
 start_supervisor() {
   local flags=("${own_flags[@]}")

@@ -1,4 +1,4 @@
-# PostgreSQL under two clients of pgbench, for cut-costs.
+# PostgreSQL under two clients of pgbench, for cut-costs and ageing.
 # shellcheck shell=bash disable=SC2154,SC2034
 
 . tests/system/support/postgres.sh
