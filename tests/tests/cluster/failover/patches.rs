@@ -3,12 +3,12 @@
 use std::fs;
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Child;
 
 use pickbox_store::content_id::ContentId;
-use pickbox_tests::cluster::{Cluster, MirrorProcess, env_number};
-use pickbox_tests::needs::lacks;
+use pickbox_tests::cluster::{Cluster, MirrorProcess, SmallDisk, env_number};
+use pickbox_tests::needs::{ROOT, lacks};
 
 use super::pinned::work;
 use super::services::{await_service, own, stop};
@@ -27,7 +27,10 @@ struct Site {
 
 impl Site {
     fn start(flags: &[&str]) -> Self {
-        let cluster = Cluster::start_with(3, flags);
+        Self::on(Cluster::start_with(3, flags))
+    }
+
+    fn on(cluster: Cluster) -> Self {
         let service = r#"exec 3<>"$F/app/table"; while sleep 0.05; do [ -e job ] && (cd "$F/app"; sh) <job && rm job; done"#;
         let first = own(&cluster, 0, FLAGS, service);
         await_service(&cluster, "node1", &[]);
@@ -36,7 +39,7 @@ impl Site {
         // A supervisor declares this only after it stands by. Until then, its host patches copies.
         cluster.await_that("a standby without readers", |cluster| {
             let writers = cluster.status(1).map(|it| it.writers).unwrap_or_default();
-            writers.iter().flat_map(|it| &it.service).any(|it| it.without_readers.contains("node2"))
+            writers.iter().flat_map(|it| &it.service).any(|it| it.without_readers.len() == 2)
         });
         work(&cluster, 0, &format!("seq 9999999 | head -c {SIZE} >>table"));
         let mut site = Self { cluster, owners: vec![second, first], changes: 0 };
@@ -126,6 +129,90 @@ fn a_standby_writes_in_place_and_every_recent_cut_can_be_read() {
 
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
+fn a_host_without_the_service_writes_in_place_unless_the_service_is_older_than_that() {
+    let mut site = Site::start(&[]);
+    let keeps_inode = |site: &mut Site| {
+        let inode = |site: &Site| fs::metadata(site.cluster.path(2, TABLE)).unwrap().ino();
+        site.cluster.assert_prints(0, &["sync"], 0, &[]);
+        let before = inode(site);
+        let table = site.write("changed");
+        site.cluster.assert_prints(0, &["sync"], 0, &[]);
+        assert!(site.cluster.read(2, TABLE) == Some(table));
+        inode(site) == before
+    };
+    let advice = "pickbox rule unset /app defaults";
+    assert!(keeps_inode(&mut site));
+    assert!(!site.cluster.pickbox(2, &["status"]).0.contains(advice));
+
+    site.cluster.assert_prints(0, &["rule", "set", "/app", "defaults=0.6"], 0, &[]);
+    assert!(!keeps_inode(&mut site));
+    site.cluster.await_that("the notice", |it| it.pickbox(2, &["status"]).0.contains(advice));
+
+    site.cluster.assert_prints(2, &["rule", "unset", "/app", "defaults"], 0, &[]);
+    assert!(keeps_inode(&mut site));
+    site.end();
+}
+
+#[test]
+#[ignore = "needs built daemons and root: make test-cluster"]
+fn cuts_do_not_fragment_a_file_on_xfs() {
+    if lacks(&[ROOT, "mkfs.xfs", "filefrag"]) {
+        return;
+    }
+    let mut cluster = Cluster::start(3);
+    let disk = SmallDisk::formatted(&cluster.root().join("xfs"), 4_000, &["mkfs.xfs", "-q"]);
+    cluster.move_to(0, &disk);
+    cluster.await_members();
+    let mut site = Site::on(cluster);
+    let extents = |site: &Site| -> u64 {
+        let count = r#"filefrag -s "$F/app/table" | awk '{ print $(NF - 2) }'"#;
+        finish(start(&site.cluster, 0, count), 0, "").trim().parse().unwrap()
+    };
+    site.change();
+    let before = extents(&site);
+    // Only a write that meets a clone makes an extent, so these go on during the cuts.
+    let scribble = "page=$(shuf -i 0-2047 -n 1); echo $page | dd of=table bs=4k seek=$page conv=notrunc status=none";
+    work(&site.cluster, 0, &format!("while [ ! -e enough ]; do {scribble}; done &"));
+    for _ in 0..10 {
+        site.moment();
+    }
+    work(&site.cluster, 0, "touch enough");
+    site.moment();
+    assert_eq!(extents(&site), before);
+    site.end();
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_former_writer_keeps_the_commits_that_were_only_in_its_wal() {
+    if lacks(&["sqlite3"]) {
+        return;
+    }
+    let mut site = Site::start(&[]);
+    let commit = |site: &Site, node, statements: &str| {
+        work(
+            &site.cluster,
+            node,
+            &format!(r#"sqlite3 db ".dbconfig no_ckpt_on_close on" "{statements}""#),
+        );
+        site.cluster.assert_prints(node, &["sync"], 0, &[]);
+    };
+    let rows = "create table t as select value as id, 0 as mark, randomblob(3000) from generate_series(1, 300)";
+    commit(&site, 0, &format!("pragma journal_mode=wal; {rows}; pragma wal_checkpoint(truncate)"));
+    for id in [50, 100, 150] {
+        commit(&site, 0, &format!("update t set mark = 1 where id = {id}"));
+    }
+    site.cluster.assert_prints(0, &["service", "move", "app", "node2"], 0, &[]);
+    commit(&site, 1, "update t set mark = 1 where id = 250");
+
+    let marked = r#"sqlite3 "$F/app/db" "select sum(id) from t where mark""#;
+    assert_eq!(finish(start(&site.cluster, 0, marked), 0, "").trim(), "550");
+    site.owners.reverse();
+    site.owners.into_iter().for_each(stop);
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
 fn released_requests_and_mirrors_get_the_sha256_of_the_file() {
     let mut site = Site::start(&[]);
     let mut mirror = MirrorProcess::new(&site.cluster, "edge", "app");
@@ -190,16 +277,53 @@ fn a_scrub_repairs_a_patch_and_a_patched_file_from_another_host() {
     site.end();
 }
 
+/// The files below a directory that have these bytes. Those that vanish meanwhile have none.
+fn files_with(directory: &Path, bytes: &[u8]) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        let kind = entry.file_type().unwrap();
+        if kind.is_dir() {
+            found.extend(files_with(&entry.path(), bytes));
+        } else if kind.is_file() {
+            let content = fs::read(entry.path()).unwrap_or_default();
+            if content.windows(bytes.len()).any(|window| window == bytes) {
+                found.push(entry.path());
+            }
+        }
+    }
+    found
+}
+
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn forget_reaches_the_patches_of_all_hosts() {
     let mut site = Site::start(&[]);
-    site.write("secret");
+    // A patch compresses its blocks, so the secret fills some with bytes that do not shrink.
+    work(
+        &site.cluster,
+        0,
+        "head -c 64k /dev/urandom | dd of=table bs=64k seek=9 conv=notrunc status=none",
+    );
+    let with_secret = site.cluster.read(0, TABLE).unwrap();
+    let secret = &with_secret[600_000..600_032];
     let moment = site.moment();
-    site.changes -= 1;
+    site.cluster.await_content(TABLE, &with_secret);
+    // This is what `--discard-local` leaves of a host's former copy.
+    let state = PathBuf::from(site.cluster.status(2).unwrap().state_dir.unwrap());
+    fs::create_dir_all(state.join("discarded/app")).unwrap();
+    fs::write(state.join("discarded").join(TABLE), &with_secret).unwrap();
+    work(
+        &site.cluster,
+        0,
+        "head -c 64k /dev/zero | dd of=table bs=64k seek=9 conv=notrunc status=none",
+    );
     let table = site.change();
     site.cluster.assert_prints(0, &["service", "stop", "app"], 0, &[]);
+    let holders = files_with(site.cluster.root(), secret);
+    assert!(holders.len() > 3, "each host has it in a patch: {holders:?}");
+
     site.cluster.assert_prints(0, &["forget", TABLE], 0, &[]);
+    assert_eq!(files_with(site.cluster.root(), secret), Vec::<PathBuf>::new());
     for node in 0..3 {
         assert!(site.patches(node).len() <= 1, "{:?}", site.patches(node));
         site.cluster.assert_prints(node, &["get", &format!("{TABLE}{moment}")], 1, &[]);
