@@ -274,6 +274,17 @@ fn old_versions_go_unless_they_are_held() {
 }
 
 #[test]
+fn a_version_stays_if_its_successor_could_not_be_merged() {
+    let (all, host) = (series(), Host::new());
+    host.write(&all);
+    host.fs.pass(Duration::from_hours(2));
+    host.fs.set_capacity(0);
+    host.thin(|it| if it == tree_id(&all[3]) { Need::Required } else { Need::None });
+    host.fs.set_capacity(1 << 40);
+    assert!(host.read(tree_id(&all[3])).unwrap() == all[3]);
+}
+
+#[test]
 fn only_blocks_of_the_given_versions_are_a_mixture() {
     let (all, host) = (series(), Host::new());
     host.write(&all);

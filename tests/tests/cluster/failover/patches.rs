@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::Read;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::process::Child;
 
@@ -261,12 +261,7 @@ fn a_scrub_repairs_a_patch_and_a_patched_file_from_another_host() {
     let mut site = Site::start(&[]);
     let (table, moment) = (site.change(), site.moment());
     site.change();
-    for patch in site.patches(1) {
-        let mut bytes = fs::read(&patch).unwrap();
-        *bytes.last_mut().unwrap() ^= 1;
-        fs::remove_file(&patch).unwrap();
-        fs::write(patch, bytes).unwrap();
-    }
+    site.patches(1).iter().for_each(|patch| damage(patch));
     let (report, _) = site.cluster.pickbox(1, &["scrub"]);
     assert!(report.contains("corrupt") && !report.contains(" 0 corrupt"), "{report}");
     site.cluster.await_that("the repair", |it| {
@@ -274,6 +269,67 @@ fn a_scrub_repairs_a_patch_and_a_patched_file_from_another_host() {
     });
     site.change();
     assert!(site.exported(1, &moment) == table);
+    site.end();
+}
+
+fn damage(patch: &Path) {
+    let mut bytes = fs::read(patch).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::remove_file(patch).unwrap();
+    fs::write(patch, bytes).unwrap();
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_program_that_has_the_file_open_on_a_standby_keeps_its_version() {
+    let mut site = Site::start(&[]);
+    let before = site.change();
+    let mut reader = fs::File::open(site.cluster.path(1, TABLE)).unwrap();
+    site.change();
+    let mut read = Vec::new();
+    reader.read_to_end(&mut read).unwrap();
+    assert!(read == before);
+    drop(reader);
+    site.end();
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_half_written_file_is_replaced_and_only_an_edit_is_set_aside() {
+    let mut site = Site::start(&[]);
+    for is_edit in [false, true] {
+        site.cluster.assert_prints(0, &["sync"], 0, &[]);
+        site.cluster.assert_prints(1, &["pause"], 0, &[]);
+        site.write("one");
+        let place = site.changes * 100_000;
+        let table = site.write("two");
+        assert!(site.exported(1, &site.moment()) == table, "the standby has both patches");
+        site.cluster.kill(1);
+        let file = fs::File::options().write(true).open(site.cluster.path(1, TABLE)).unwrap();
+        file.write_all_at(if is_edit { b"own\n" } else { b"one\n" }, place).unwrap();
+        drop(file);
+        site.cluster.restart(1);
+        site.cluster.await_members();
+        site.cluster.assert_prints(1, &["resume"], 0, &[]);
+        site.cluster.await_content(TABLE, &table);
+        assert_eq!(site.cluster.daemon(1).log_text().contains("event=set_aside "), is_edit);
+    }
+    site.owners.into_iter().for_each(stop);
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_file_whose_patch_proves_damaged_is_not_taken_for_the_new_version() {
+    let mut site = Site::start(&[]);
+    site.cluster.assert_prints(0, &["sync"], 0, &[]);
+    site.cluster.assert_prints(1, &["pause"], 0, &[]);
+    let former = site.patches(1);
+    let table = site.write("changed");
+    assert!(site.exported(1, &site.moment()) == table, "the standby has the patch");
+    site.patches(1).iter().filter(|patch| !former.contains(patch)).for_each(|patch| damage(patch));
+    site.cluster.assert_prints(1, &["resume"], 0, &[]);
+    site.cluster.assert_prints(1, &["wait"], 0, &[]);
+    assert!(site.cluster.read(1, TABLE) == Some(table));
     site.end();
 }
 
