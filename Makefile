@@ -114,7 +114,7 @@ pre-commit: ## check before a commit, as the git hook does: formatting, lints an
 ci: ## check before a push: `pre-commit`, `test`, the demo, and real daemons under faults; needs root, and under an hour
 	.ci/run
 
-release-check: ## check before a release: `ci` and every other test, resumably (SHORT=1 for three hours, T=STEP); needs root, and a day
+release-check: ## check before a release: `ci` and every other test, resumably (SHORT=1 for two hours, T=STEP); needs root, and a day
 	scripts/release-check $(if $(SHORT),--short) $(T)
 
 check: lint doc test sim ## a check without root or daemons: formatting, `lint`, `doc`, `test`, `sim` and the Raft checklist
@@ -332,7 +332,7 @@ test-kernel: $(BUILT) ## run the short cluster test on Debian's kernel (6.1 on D
 bench: build ## run the benchmarks, some minutes; every bench target but bench-ageing and bench-cuts takes AGAINST=COMMIT ROUNDS=3
 	$(BENCH)
 
-bench-ageing: $(if $(PICKBOX),,$(BUILT)) ## measure whether the cuts of a PostgreSQL stay quick, and check its past (FS="xfs ext4 btrfs" MINUTES= MB=2000); needs root, 15 GB and two hours
+bench-ageing: $(if $(PICKBOX),,$(BUILT)) ## measure whether the cuts of a PostgreSQL stay quick, and check its past (FS="xfs ext4 btrfs" MINUTES= MB=2000); needs root, 20 GB and two hours
 	PICKBOX=$(PROGRAM) tests/system/bench-ageing
 
 bench-bursts: build ## measure many small files, also while another node edits once a second (FILES=10000); FILES=100000 takes over 10 minutes
