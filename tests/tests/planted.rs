@@ -17,6 +17,7 @@ mod tests {
         target: String,
         /// With its modules, as `cargo test` tells it.
         name: String,
+        is_ignored: bool,
     }
 
     /// Name, path and text of each patch, in order.
@@ -54,9 +55,8 @@ mod tests {
             .collect()
     }
 
-    /// The tests in a file, with the module of this file in which they are. Ignored ones are left
-    /// out: they find nothing.
-    fn functions(text: &str) -> Vec<String> {
+    /// The tests in a file, with the module of this file in which they are, and whether they are ignored.
+    fn functions(text: &str) -> Vec<(String, bool)> {
         let (mut found, mut module) = (Vec::new(), String::new());
         let (mut is_test, mut is_ignored) = (false, false);
         for line in text.lines() {
@@ -71,9 +71,9 @@ mod tests {
             } else if code.starts_with("#[ignore") {
                 is_ignored = true;
             } else if let Some(name) = code.strip_prefix("fn ") {
-                if is_test && !is_ignored {
+                if is_test {
                     let name = name.split(['(', '<']).next().unwrap_or_default();
-                    found.push(format!("{module}{name}"));
+                    found.push((format!("{module}{name}"), is_ignored));
                 }
                 (is_test, is_ignored) = (false, false);
             }
@@ -100,10 +100,11 @@ mod tests {
                 .filter(|part| !["lib", "main", "mod"].contains(part))
                 .flat_map(|part| [part, "::"])
                 .collect();
-            found.extend(functions(&read(&path)).into_iter().map(|name| Test {
+            found.extend(functions(&read(&path)).into_iter().map(|(name, is_ignored)| Test {
                 package: package.to_owned(),
                 target: target.to_owned(),
                 name: format!("{modules}{name}"),
+                is_ignored,
             }));
         }
         found
@@ -119,7 +120,7 @@ mod tests {
                 "-p" => package = words.next(),
                 "--lib" => targets.push("src"),
                 "--test" => targets.extend(words.next()),
-                "--" => {}
+                "--" | "--ignored" => {}
                 _ => filters.push(word),
             }
         }
@@ -130,6 +131,7 @@ mod tests {
         let names: Vec<&str> = tests
             .iter()
             .filter(|test| package == Some(test.package.as_str()))
+            .filter(|test| test.is_ignored == arguments.contains("--ignored"))
             .filter(|test| targets.is_empty() || targets.contains(&test.target.as_str()))
             .map(|test| test.name.as_str())
             .collect();
@@ -224,11 +226,16 @@ mod tests {
     fn a_filter_that_matches_no_test_is_a_fault() {
         let text = "#[test]\nfn a() {\n}\nmod tests {\n    #[test]\n    #[ignore = \"slow\"]\n    \
                     fn b() {}\n    #[test]\n    fn c() {}\n    fn d() {}\n}\n";
-        assert_eq!(functions(text), ["a", "tests::c"]);
+        let expected = [("a", false), ("tests::b", true), ("tests::c", false)];
+        assert_eq!(
+            functions(text),
+            expected.map(|(name, is_ignored)| (name.to_owned(), is_ignored))
+        );
         let found = |target: &str, name: &str| Test {
             package: "p".to_owned(),
             target: target.to_owned(),
             name: name.to_owned(),
+            is_ignored: false,
         };
         let tests = [found("src", "log::tests::a"), found("src", "disk::b"), found("scripts", "c")];
         let is_sound = |arguments, finder| fault(arguments, finder, &tests).is_none();
@@ -237,6 +244,7 @@ mod tests {
             is_sound("-p p --lib -- log disk", Some("b")) && is_sound("-p p --test scripts", None)
         );
         assert!(!is_sound("-p p --lib gone", None), "no such test");
+        assert!(!is_sound("-p p --lib -- --ignored log::", None), "it is not ignored");
         assert!(!is_sound("-p p --lib -- log gone", Some("a")), "one of two");
         assert!(!is_sound("-p p --lib c", None), "in another target");
         assert!(!is_sound("-p q", None) && !is_sound("", None), "no such package");
