@@ -37,6 +37,8 @@ impl Engine {
 
     /// They are read. If the file cannot be removed, the next run reads them again.
     pub(in crate::engine) fn versions_checked_after_outage(&self) {
+        // A damaged version that a sound one has replaced meanwhile was not read, and waits to be deleted.
+        self.disk.history.request_trim();
         let _ = self.disk.state.dir().map(|dir| dir.unlink(&Name::made(UNCHECKED_FILE.to_owned())));
     }
 
