@@ -457,6 +457,10 @@ impl Host {
     pub(super) fn sync(&mut self, now_us: u64) -> Result<bool, String> {
         if let Some(up) = &self.up {
             up.history.sync_if_requested();
+            // Of a trim only the first step is taken, since no history fills up here.
+            if up.history.trim_requests().try_recv().is_ok() {
+                up.history.delete_unused();
+            }
         }
         let Some(job) = self.up.as_mut().and_then(|up| up.sync.take()) else { return Ok(false) };
         let Ok(folder) = self.open_folder() else { return Ok(false) };

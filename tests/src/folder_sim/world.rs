@@ -367,7 +367,9 @@ impl World {
         self.report.tally.note_times("cut off from the log", is_cut_off.into());
         self.tell(format!("host {at}: is {}", if is_cut_off { "cut off" } else { "connected" }));
         let leader = self.leader();
-        self.hosts[at].tell_leader(self.now_us, leader)
+        self.hosts[at].tell_leader(self.now_us, leader)?;
+        // An answer is judged by the state in which it was given.
+        self.collect_answers()
     }
 
     /// Fills the disk of a host so far that its daemon pauses while users can still write, or frees it.
@@ -377,7 +379,8 @@ impl World {
         }
         self.report.tally.note_times("a full disk", is_full.into());
         self.tell(format!("host {at}: its disk {}", if is_full { "is full" } else { "has space" }));
-        self.hosts[at].turn(self.now_us)
+        self.hosts[at].turn(self.now_us)?;
+        self.collect_answers()
     }
 
     /// The folder of a host is lost, as with its mount, or comes back.

@@ -133,7 +133,7 @@ impl HistoryStore {
     }
 
     /// Probes the leaving files, and deletes those that no program uses.
-    pub(super) fn delete_unused(&self) {
+    pub fn delete_unused(&self) {
         loop {
             let moves = lock(&self.moves);
             let batch = self.former().leaving.batch();
