@@ -128,7 +128,7 @@ impl Engine {
             Some(format!(
                 "this host does not have the service in {directory}, and copies its changed files whole at each cut. If \
                  no program reads them on such hosts, run `pickbox rule unset {} defaults` to write only the changed \
-                 blocks. Take backups there with `pickbox export`",
+                 blocks. Take backups there with `pickbox export PATH`",
                 shell_word(rule.pattern.as_str())
             ))
         })
