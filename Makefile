@@ -180,8 +180,9 @@ model: ## run the model checker on the Raft core (STATES=5000000 for each scenar
 fuzz: ## fuzz every parser of outside input (FUZZ_SECONDS=30), with cargo-fuzz if it is installed
 	tests/fuzz/run $(FUZZ_SECONDS)
 
+# Another test's new mount namespace would keep a copy of its mount, and with it the file system that was cut off.
 crash: ## test the write-ahead log under power cuts and kills (CUTS=30 FS="ext4 xfs"); needs root
-	cargo test -p pickbox-tests --test powercut -- --ignored --nocapture --test-threads=1
+	$(if $(filter 0,$(shell id -u)),unshare --mount) cargo test -p pickbox-tests --test powercut -- --ignored --nocapture --test-threads=1
 
 planted: ## put known bugs into a copy, one at a time, and check that the tests find each (T="NAME...")
 	tests/planted/run $(T)

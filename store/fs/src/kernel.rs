@@ -484,8 +484,7 @@ impl FileHandle {
     /// The processor time of this thread so far.
     #[expect(clippy::unused_self, reason = "a simulated file has a clock of its own")]
     pub(super) fn processor_time(&self) -> Duration {
-        let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
-        Duration::try_from(time).unwrap_or_default()
+        pickbox_raft::clock::processor_time()
     }
 
     pub(super) fn clone_from(&self, source: &Self) -> Result<()> {
