@@ -50,7 +50,8 @@ fn job(cluster: &Cluster, node: usize, key: &str, script: &str) -> Child {
 fn a_job_may_stop_its_service_but_not_move_it_and_still_ends_with_a_lost_lock() {
     let mut cluster = Cluster::start(3);
     let writer = own(&cluster, 0, "--ttl 15", "exec sleep 600");
-    await_service(&cluster, "node1", &[]);
+    // The service makes the directory in which the jobs start.
+    cluster.await_content("app/turns", "0\n");
     let standby = own(&cluster, 1, "--ttl 15", "exec sleep 600");
     await_service(&cluster, "node1", &["node2"]);
 
