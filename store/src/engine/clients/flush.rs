@@ -139,11 +139,7 @@ impl Engine {
         flushed: &Flushed,
     ) -> Result<(), Fatal> {
         let Some(question) = self.close_question(number)? else { return Ok(()) };
-        if question.zone.is_service() {
-            self.review_holds()?;
-        } else {
-            self.guard_flushed()?;
-        }
+        let review = self.guard_flushed(question.zone)?;
         let serial = self
             .outbound
             .in_flight
@@ -194,6 +190,7 @@ impl Engine {
                 below,
                 items,
                 question: number,
+                review,
                 serial,
                 open,
                 unreadable,
@@ -272,6 +269,11 @@ impl Engine {
             if self.misses_rules() {
                 // Its items may count as ignored now, although they are not in the log.
                 self.clients.barriers.flushes.ask_again(landing.waiting);
+                continue;
+            }
+            if self.deletions.reviews.delays(landing.review) {
+                // Its held items may yet be released, and then it has to wait for them.
+                self.clients.barriers.flushes.landing.push(landing);
                 continue;
             }
             if self.has_files_to_untrack() {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pickbox_raft::core::ids::Serial;
 
 use crate::engine::clients::explain::PendingItem;
+use crate::engine::deletions::reviews::ReviewNumber;
 use crate::engine::ports::{Answer, PathSample, Request};
 use crate::folder::Stat;
 use crate::name::RelPath;
@@ -66,6 +67,8 @@ pub(super) struct PendingFlush {
     pub(super) items: BTreeSet<PendingItem>,
     /// The number of the question that the watcher answered.
     pub(super) question: u64,
+    /// The review of the holds that has to end before it can tell what is held.
+    pub(super) review: ReviewNumber,
     /// Only proposals with a higher number were drafted after the watcher's answer.
     pub(super) serial: Serial,
     /// Files that are not in the log because programs have them open.

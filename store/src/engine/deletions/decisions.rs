@@ -1,4 +1,4 @@
-//! The approvals and rejections that are being carried out.
+//! The decisions that are being carried out: to hold deletions, and to approve or reject a hold.
 //!
 //! A decision changes each row of its holds, which takes seconds for a large one. So it is answered at once, and done in
 //! slices. Its rows stay held until their turn. After a crash, those that were left are a hold again.
@@ -6,7 +6,14 @@
 use std::collections::{BTreeSet, BinaryHeap, VecDeque};
 
 use crate::breaker::Verdict;
-use crate::placed::LocalId;
+use crate::placed::{HoldNote, LocalId};
+
+/// The deletions that have yet to enter their hold. They count as not weighed until then, also after a crash.
+#[derive(Debug)]
+pub(super) struct Intake {
+    pub(super) hold: HoldNote,
+    pub(super) rows: Vec<LocalId>,
+}
 
 /// The next row of a decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -21,11 +21,8 @@ use crate::ignored::IGNORE_FILE;
 use crate::name::RelPath;
 use crate::placed::{HoldNote, LocalId};
 use crate::record::FileId;
-use crate::series::{PAUSE_MS, Series, WAIT_MS_MAX};
+use crate::series::{Series, WAIT_MS_MAX};
 use crate::time::Time;
-
-/// A review of the holds is followed by a rest of one millisecond for so many held rows.
-const REVIEWED_PER_MS: usize = 10;
 
 /// The state of the mass-deletion check and of its holds.
 #[derive(Debug, Default)]
@@ -50,10 +47,6 @@ pub(in crate::engine) struct HeldDeletions {
     has_recalled: bool,
     /// The highest number of all holds so far.
     pub(super) last: u32,
-    /// Since when a review of the holds is owed.
-    review_since_ms: Option<u64>,
-    /// When the rest after the last review ends.
-    rested_ms: u64,
     /// The files of the hold that a client is listing.
     pub(super) listed: Option<(u32, Vec<RelPath>)>,
 }
@@ -174,27 +167,10 @@ impl HeldDeletions {
         holds.map(|(number, _)| *number).collect()
     }
 
-    /// Something happened that may end a hold.
-    pub(super) fn review_soon(&mut self, now_ms: u64) {
-        self.review_since_ms.get_or_insert(now_ms);
-    }
-
-    /// When the holds are reviewed: like a series of deletions, after the last file has arrived.
-    pub(super) fn review_ms(&self, arrived_ms: Option<u64>) -> Option<u64> {
-        let since_ms = self.review_since_ms?;
-        let quiet_ms = arrived_ms.unwrap_or(since_ms) + PAUSE_MS;
-        Some(quiet_ms.min(since_ms + WAIT_MS_MAX).max(self.rested_ms))
-    }
-
-    /// Whether a review is owed. It counts as done then.
-    pub(super) fn begin_review(&mut self, pending: &Pending, now_ms: u64) -> bool {
-        if self.review_since_ms.take().is_none() {
-            return false;
-        }
-        self.drop_decided(pending);
-        self.rested_ms =
-            now_ms + u64::try_from(pending.held_count() / REVIEWED_PER_MS).unwrap_or(0);
-        true
+    /// Whether all rows of a hold are deletions.
+    pub(super) fn has_only_deletions(&self, number: u32) -> bool {
+        let kind = self.holds.get(&number).map(|it| it.kind);
+        matches!(kind, Some(HoldKind::Deletions | HoldKind::LargeDeletions(_)))
     }
 
     /// The open holds.
@@ -261,7 +237,8 @@ impl HeldDeletions {
         HoldNote { number: self.last, since_ms: wall_ms }
     }
 
-    fn drop_decided(&mut self, pending: &Pending) {
+    /// Forgets the holds that have no rows.
+    pub(super) fn drop_decided(&mut self, pending: &Pending) {
         self.holds.retain(|number, _| pending.held_in(*number).next().is_some());
     }
 }

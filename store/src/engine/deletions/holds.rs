@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use crate::breaker::{Breaker, Verdict};
-use crate::engine::deletions::decisions::Turn;
+use crate::engine::deletions::decisions::{Intake, Turn};
 use crate::engine::deletions::exemptions::is_never_held;
 use crate::engine::deletions::held_deletions::{HoldFacts, HoldKind, chosen};
 use crate::engine::deletions::losses::Fate;
@@ -23,9 +23,6 @@ use crate::xattr::Xattrs;
 
 /// Inodes of deleted files that are kept. A moved file beyond that counts as deleted and created.
 const GONE_MAX: usize = 262_144;
-/// The rows of holds that one pass works on. The simulator has few files, and needs slices too.
-const SLICE_ROWS: usize = 512;
-const SIMULATED_SLICE_ROWS: usize = 8;
 /// The beginning of the file name that stores the number of the last hold.
 const NUMBER_FILE: &str = "holds.";
 
@@ -45,9 +42,11 @@ impl Engine {
                 self.pending.hold(id, note.number);
             }
             None | Some(Hold::Rules(..)) => {
-                let waiting = self.pending.weighing_count();
+                let before = self.pending.weighing_count();
                 self.pending.check_deletion(id);
-                if self.pending.weighing_count() > waiting {
+                if self.pending.weighing_count() > before {
+                    let decided = self.deletions.intake.as_ref().map_or(0, |it| it.rows.len());
+                    let waiting = before.saturating_sub(decided);
                     self.deletions.held.series.deleted(waiting, self.clock.now_ms);
                 }
             }
@@ -160,22 +159,50 @@ impl Engine {
             self.deletions.held.set_fate(recalled.file, Fate::Held(note.number));
             rows.push(recalled.row);
         }
+        let mut intake = Intake { hold: note, rows: Vec::new() };
         for id in rows {
-            self.pending.hold(id, note.number);
-            let Some(mut row) = self.row(id)? else { continue };
-            self.deletions.held.note_hold(note, row.parent);
-            row.hold = Some(Hold::Held(note));
             if overwritten.contains(&id) {
                 self.deletions.held.note_kind(note.number, HoldKind::Overwrites);
-                row.hold = Some(Hold::Overwrite(note));
+                self.enter_hold(id, note, Hold::Overwrite(note))?;
+            } else if self.pending.is_weighing(id) {
+                intake.rows.push(id);
+            } else {
+                // It is in the outbox, and would be proposed before its turn.
+                self.enter_hold(id, note, Hold::Held(note))?;
             }
-            self.set_row(id, Some(&row))?;
         }
-        self.deletions.held.review_soon(self.clock.now_ms);
-        let rows = self.pending.held_count_in(note.number);
+        let rows = self.pending.held_count_in(note.number) + intake.rows.len();
         self.metrics.counters.holds += 1;
         log::error!("event=deletions_held hold={} count={rows}", self.hold_name(note.number));
+        self.deletions.intake = Some(intake);
+        self.fill_hold()?;
         Ok(note.number)
+    }
+
+    /// Takes the next slice of the intake into its hold.
+    fn fill_hold(&mut self) -> Result<(), Fatal> {
+        let Some(mut intake) = self.deletions.intake.take() else { return Ok(()) };
+        for id in intake.rows.split_off(intake.rows.len().saturating_sub(self.deletions.slice_rows))
+        {
+            // Since the decision, the file may have come back, or have been changed on another host.
+            if self.pending.is_weighing(id) && self.seen_stat(id)?.is_none() {
+                self.enter_hold(id, intake.hold, Hold::Held(intake.hold))?;
+            }
+        }
+        if intake.rows.is_empty() {
+            self.deletions.reviews.owe(self.clock.now_ms);
+        } else {
+            self.deletions.intake = Some(intake);
+        }
+        Ok(())
+    }
+
+    fn enter_hold(&mut self, id: LocalId, note: HoldNote, hold: Hold) -> Result<(), Fatal> {
+        self.pending.hold(id, note.number);
+        let Some(mut row) = self.row(id)? else { return Ok(()) };
+        self.deletions.held.note_hold(note, row.parent);
+        row.hold = Some(hold);
+        self.set_row(id, Some(&row))
     }
 
     /// Lets held rows go on without an approval.
@@ -278,7 +305,13 @@ impl Engine {
             Err(why) => return Ok(Answer::NoHold(why)),
         };
         self.summarise_holds(usize::MAX)?;
-        let rows = holds.iter().flat_map(|number| self.pending.held_in(*number)).collect();
+        let mut rows: BTreeSet<_> =
+            holds.iter().flat_map(|number| self.pending.held_in(*number)).collect();
+        if let Some(intake) = &self.deletions.intake
+            && holds.contains(&intake.hold.number)
+        {
+            rows.extend(&intake.rows);
+        }
         let answer = self.note_decision(&holds, &rows, verdict);
         self.deletions.decisions.push(verdict, holds, rows);
         self.holds_pass()?;
@@ -287,17 +320,26 @@ impl Engine {
 
     /// Carries out a slice of the open decisions, and of the work on the summaries.
     pub(in crate::engine) fn holds_pass(&mut self) -> Result<(), Fatal> {
-        let slice = if self.disk.folder.is_simulated() { SIMULATED_SLICE_ROWS } else { SLICE_ROWS };
-        for _ in 0..slice {
-            let Some((verdict, turn)) = self.deletions.decisions.next() else { break };
-            self.decide_row(verdict, turn)?;
+        if self.deletions.intake.is_some() {
+            // This comes first, because a decision skips the rows that are not held.
+            self.fill_hold()?;
+        } else {
+            for _ in 0..self.deletions.slice_rows {
+                let Some((verdict, turn)) = self.deletions.decisions.next() else { break };
+                self.decide_row(verdict, turn)?;
+            }
         }
-        self.summarise_holds(2 * slice)
+        self.summarise_holds(2 * self.deletions.slice_rows)
     }
 
     /// Whether [`Self::holds_pass`] has more to do.
     pub(super) fn has_work_on_holds(&self) -> bool {
-        !self.deletions.decisions.is_empty() || self.pending.has_held_changes()
+        self.is_carrying_out() || self.pending.has_held_changes()
+    }
+
+    /// Whether rows have yet to enter a hold, or to leave one that is decided.
+    pub(super) fn is_carrying_out(&self) -> bool {
+        self.deletions.intake.is_some() || !self.deletions.decisions.is_empty()
     }
 
     fn decide_row(&mut self, verdict: Verdict, turn: Turn) -> Result<(), Fatal> {

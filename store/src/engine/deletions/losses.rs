@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::brake::DisplacedVersion;
 use crate::content_id::ContentId;
 use crate::data_loss::{self, DeletedFile};
+use crate::engine::deletions::survey::Survey;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::name::RelPath;
@@ -77,8 +78,21 @@ impl Engine {
         &self,
         rows: impl IntoIterator<Item = LocalId>,
     ) -> Result<Vec<Deletion>, Fatal> {
+        self.surveyed_deletions(rows, &Survey::default())
+    }
+
+    /// The deletions of these rows. Only those are read that the survey lacks.
+    pub(super) fn surveyed_deletions(
+        &self,
+        rows: impl IntoIterator<Item = LocalId>,
+        survey: &Survey,
+    ) -> Result<Vec<Deletion>, Fatal> {
         let (mut deletions, mut directories) = (Vec::new(), BTreeMap::new());
         for id in rows {
+            if let Some(known) = survey.deletion(id) {
+                deletions.push(known.clone());
+                continue;
+            }
             let Some(row) = self.row(id)?.filter(|row| row.seen.is_none()) else { continue };
             let Some(file) = row.base.map(|base| base.id) else { continue };
             let Some(record) = self.index.record(file)? else { continue };
@@ -93,10 +107,37 @@ impl Engine {
         Ok(deletions)
     }
 
+    /// Reads the next slice of a survey.
+    pub(super) fn advance_survey(&self, survey: &mut Survey) -> Result<(), Fatal> {
+        let deletions = self.deletions_of(survey.next_rows(self.deletions.slice_rows))?;
+        let kept = self.kept_by_git(&deletions.iter().map(|it| it.row).collect())?;
+        for deletion in deletions {
+            if let DeletedKind::File(_, content) = deletion.kind
+                && !survey.knows_content(content)
+            {
+                survey.note_content(content, !self.copies_of(content, 1)?.is_empty());
+            }
+            let is_kept_by_git = kept.contains(&deletion.row);
+            survey.note_row(deletion, is_kept_by_git);
+        }
+        Ok(())
+    }
+
+    /// The rows of those deletions whose files git still has.
+    pub(super) fn kept_by_git_among(
+        &self,
+        deletions: &[Deletion],
+        survey: &Survey,
+    ) -> Result<BTreeSet<LocalId>, Fatal> {
+        let rows = deletions.iter().map(|it| it.row);
+        self.kept_by_git(&rows.filter(|row| survey.may_be_kept_by_git(*row)).collect())
+    }
+
     /// The files and symlinks among these deletions whose contents no remaining file has.
     pub(super) fn losses_among(
         &mut self,
         deletions: &[Deletion],
+        survey: &Survey,
     ) -> Result<Vec<(FileId, Loss)>, Fatal> {
         let gone = deletions.iter().filter_map(|it| match it.kind {
             DeletedKind::Directory => None,
@@ -107,7 +148,7 @@ impl Engine {
         });
         let gone: Vec<_> = gone.collect();
         let lost: BTreeSet<_> =
-            data_loss::lost(&gone, &self.surviving_copies(&gone)?).into_iter().collect();
+            data_loss::lost(&gone, &self.surviving_copies(&gone, survey)?).into_iter().collect();
         let counted =
             |it: &Deletion| (it.file, Loss { deletion: it.clone(), fate: Fate::Undecided });
         Ok(deletions.iter().filter(|it| lost.contains(&it.file)).map(counted).collect())
@@ -118,24 +159,36 @@ impl Engine {
     fn surviving_copies(
         &mut self,
         gone: &[DeletedFile],
+        survey: &Survey,
     ) -> Result<BTreeMap<ContentId, usize>, Fatal> {
         let mut surviving_copies = BTreeMap::new();
         for (content, count) in data_loss::by_content(gone) {
-            let mut living = 0;
-            for id in self.index.holders_of_content(content, COPIES_MAX)? {
-                if living == count {
-                    break;
-                }
-                if self.still_has_content(id, content)? {
-                    living += 1;
-                    if let Some(row) = self.row_of(id)? {
-                        self.deletions.vacancies.spend(row, self.clock.now_ms);
-                    }
+            if !survey.may_have_copy(content) {
+                continue;
+            }
+            let copies = self.copies_of(content, count)?;
+            for copy in &copies {
+                if let Some(row) = self.row_of(*copy)? {
+                    self.deletions.vacancies.spend(row, self.clock.now_ms);
                 }
             }
-            surviving_copies.insert(content, living);
+            surviving_copies.insert(content, copies.len());
         }
         Ok(surviving_copies)
+    }
+
+    /// Up to `most` of the remaining files with a content.
+    fn copies_of(&self, content: ContentId, most: usize) -> Result<Vec<FileId>, Fatal> {
+        let mut copies = Vec::new();
+        for id in self.index.holders_of_content(content, COPIES_MAX)? {
+            if copies.len() == most {
+                break;
+            }
+            if self.still_has_content(id, content)? {
+                copies.push(id);
+            }
+        }
+        Ok(copies)
     }
 
     /// Whether a file of the log still has its content, as far as this node knows: it is unchanged here, or not placed

@@ -27,7 +27,7 @@ impl Engine {
         let now = self.moment();
         self.deletions.vacancies.arrived(now);
         if self.pending.held_count() > 0 {
-            self.deletions.held.review_soon(now.at_ms);
+            self.deletions.reviews.owe(now.at_ms);
         }
     }
 
@@ -65,10 +65,9 @@ impl Engine {
         let from_ms =
             if end == SeriesEnd::Overdue { self.deletions.held.series.began_ms() } else { 0 };
         let (mut places, mut back) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
-        for (file, _, Loss { deletion, .. }) in self.deletions.held.breaker.losses() {
-            if self.file_of(deletion.row)? == Some(file) && self.seen_stat(deletion.row)?.is_some()
-                || self.row_of(file)? != Some(deletion.row) && self.index.record(file)?.is_some()
-            {
+        for (file, _, loss) in self.deletions.held.breaker.losses() {
+            let deletion = &loss.deletion;
+            if self.is_back(loss)? {
                 back.push(file);
             } else if self.stays_in_history(deletion) {
                 let vacancy = self.vacancy_of(deletion);
@@ -93,6 +92,27 @@ impl Engine {
             }
         }
         Ok(replaced)
+    }
+
+    /// Whether a lost file is on the disk again, or is about to be placed.
+    fn is_back(&self, loss: &Loss) -> Result<bool, Fatal> {
+        let Deletion { row, file, .. } = loss.deletion;
+        // This spares a large hold three lookups for each of its files.
+        let still_waits = match loss.fate {
+            Fate::Undecided => self.pending.is_weighing(row),
+            Fate::Held(number) => self.hold_of_deletion(row) == Some(number),
+            Fate::Passed | Fate::Beside | Fate::Escaped(_) => false,
+        };
+        if still_waits {
+            return Ok(false);
+        }
+        Ok(self.file_of(row)? == Some(file) && self.seen_stat(row)?.is_some()
+            || self.row_of(file)? != Some(row) && self.index.record(file)?.is_some())
+    }
+
+    /// The hold of a row, if that shows without a lookup that the row's file is deleted.
+    fn hold_of_deletion(&self, row: LocalId) -> Option<u32> {
+        self.pending.hold_of(row).filter(|number| self.deletions.held.has_only_deletions(*number))
     }
 
     /// Whether the bytes of a deleted file are kept, or else held. Small ones are in the packs of every node.
@@ -121,6 +141,9 @@ impl Engine {
             let mut after = None;
             while let Some(page) = self.next_children(directory, &mut after)? {
                 for (_, id) in page {
+                    if self.pending.is_weighing(id) || self.hold_of_deletion(id).is_some() {
+                        continue;
+                    }
                     let Some(row) = self.row(id)? else { continue };
                     let Some(kind) = row.seen.as_ref().map(|seen| seen.stat.kind) else { continue };
                     let came = self.arrival_of(&row)?.max(above);

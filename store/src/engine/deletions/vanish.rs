@@ -224,6 +224,10 @@ impl Engine {
         }
         for child in found.into_iter().rev() {
             let Some(row) = self.row(child)? else { continue };
+            // A directory that stays deleted is reported again by each walk.
+            if row.seen.is_none() && self.pending.is_withheld(child) {
+                continue;
+            }
             if row.base.is_none() && !self.pending.is_in_flight(child) {
                 self.set_row(child, None)?;
                 continue;

@@ -2,12 +2,13 @@
 //!
 //! They are weighed together when their [series](crate::series) ends. The files that make up for them may come later:
 //! `npm ci` deletes first, and `git checkout` writes its index last. So a large series waits for such work too, and a
-//! young hold ends by itself when most of its files are replaced.
+//! young hold is [reviewed](super::review).
 
 use std::collections::BTreeSet;
 
 use crate::breaker::{FolderSize, HoldRule};
 use crate::engine::deletions::losses::{DeletedKind, Deletion, Fate, Loss};
+use crate::engine::deletions::survey::Survey;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::outbound::wall_clock::wall_ms;
@@ -19,29 +20,55 @@ use crate::series::SeriesEnd;
 /// The longest time that deletions wait for git to end a command.
 const GIT_MS_MAX: u64 = 30_000;
 
+/// A series of deletions that is decided as soon as its rows are read.
+#[derive(Debug)]
+pub(super) struct EndedSeries {
+    end: SeriesEnd,
+    survey: Survey,
+}
+
 impl Engine {
     /// Passes the fresh deletions to the outbox or holds them, if their series has ended.
     pub(in crate::engine) fn weigh_deletions(&mut self) -> Result<(), Fatal> {
-        if !self.may_weigh() || !self.deletions.held.is_reported(self.clock.now_ms) {
+        self.reviews_pass()?;
+        // If it cannot go on now, its findings would grow old. It is surveyed anew then.
+        let ended = self.deletions.ended_series.take();
+        if !self.may_weigh()
+            || !self.deletions.held.is_reported(self.clock.now_ms)
+            || self.pending.weighing_count() == 0
+        {
             return Ok(());
         }
-        if self.pending.weighing_count() == 0 {
-            let (now_ms, arrived_ms) = (self.clock.now_ms, self.deletions.vacancies.arrived_ms());
-            if self.deletions.held.review_ms(arrived_ms).is_some_and(|due_ms| due_ms <= now_ms) {
-                self.review_holds()?;
+        let mut series = if let Some(ended) = ended {
+            ended
+        } else {
+            let Some(end) = self.series_end()? else { return Ok(()) };
+            self.recall_holds()?;
+            EndedSeries {
+                end,
+                survey: Survey::of(self.pending.weighing(), self.deletions.slice_rows),
             }
+        };
+        self.advance_survey(&mut series.survey)?;
+        if !series.survey.is_complete() {
+            self.deletions.ended_series = Some(series);
             return Ok(());
         }
-        let Some(end) = self.series_end()? else { return Ok(()) };
-        self.recall_holds()?;
-        let fresh = self.deletions_of(self.pending.weighing().collect::<Vec<_>>())?;
-        if !self.knows_room_for(&fresh)? {
-            return Ok(());
+        let fresh = self.surveyed_deletions(self.pending.weighing(), &series.survey)?;
+        if self.knows_room_for(&fresh)? {
+            return self.decide_series(fresh, &series);
         }
-        let fresh = self.without_git(fresh)?;
+        // The other hosts are being asked for their room. Their answers may not outlast another survey.
+        self.deletions.ended_series = Some(series).filter(|it| !it.survey.is_empty());
+        Ok(())
+    }
+
+    fn decide_series(&mut self, fresh: Vec<Deletion>, series: &EndedSeries) -> Result<(), Fatal> {
+        let end = series.end;
+        let fresh = self.without_git(fresh, &series.survey)?;
         self.deletions.held.decided();
         let (size, rule) = (self.folder_size(), self.deletions.held.rule);
-        let losses = self.losses_among(&fresh)?;
+        let losses = self.losses_among(&fresh, &series.survey)?;
         let lost: BTreeSet<_> = losses.iter().map(|(file, _)| *file).collect();
         self.deletions.held.breaker.count(size, losses);
         let too_large = self.exceeding_room(&fresh, size.newest)?;
@@ -56,7 +83,7 @@ impl Engine {
                     self.deletions.vacancies.copy_deleted(it.path, it.parent, self.clock.now_ms);
                 }
             }
-            self.pending.pass_deletions();
+            self.pending.pass_deletions(&BTreeSet::new());
             return Ok(());
         };
         // New files make up for deleted ones only while the old bytes are kept.
@@ -74,9 +101,10 @@ impl Engine {
         Ok(())
     }
 
-    /// Further deletions must not join a hold that is decided, and a review must not end one that was rejected.
-    fn may_weigh(&self) -> bool {
-        self.may(Activity::Weigh) && self.deletions.decisions.is_empty()
+    /// Further deletions must not join a hold that is decided, and a review must not end one that was rejected. The rows
+    /// that are on their way into a hold must not be weighed again.
+    pub(super) fn may_weigh(&self) -> bool {
+        self.may(Activity::Weigh) && !self.is_carrying_out()
     }
 
     /// Why the fresh deletions are decided now; `None` while they wait for more.
@@ -111,8 +139,12 @@ impl Engine {
     }
 
     /// Lets the deletions pass of what git still has, and returns the others.
-    fn without_git(&mut self, mut deletions: Vec<Deletion>) -> Result<Vec<Deletion>, Fatal> {
-        let kept = self.kept_by_git(&deletions.iter().map(|it| it.row).collect())?;
+    fn without_git(
+        &mut self,
+        mut deletions: Vec<Deletion>,
+        survey: &Survey,
+    ) -> Result<Vec<Deletion>, Fatal> {
+        let kept = self.kept_by_git_among(&deletions, survey)?;
         for id in &kept {
             self.pending.approve_deletion(*id);
             // Their bytes do not count either, also after a restart.
@@ -146,6 +178,7 @@ impl Engine {
         for id in &passing {
             self.pending.approve_deletion(*id);
         }
+        let held_rows = held.iter().copied().collect();
         let overwritten = overwritten.iter().map(|loss| loss.deletion.row).collect();
         let number = if held.is_empty() { None } else { Some(self.hold(held, &overwritten)?) };
         self.note_fates(fresh, |id| match number.filter(|_| !passing.contains(&id)) {
@@ -153,7 +186,7 @@ impl Engine {
             None => Fate::Beside,
         });
         // What the log has deleted meanwhile needs no decision.
-        self.pending.pass_deletions();
+        self.pending.pass_deletions(&held_rows);
         Ok(number)
     }
 
@@ -163,57 +196,17 @@ impl Engine {
         }
     }
 
-    /// The watcher has reported all that a flush waits for. Later files are another batch, and the holds are up to date.
-    pub(in crate::engine) fn guard_flushed(&mut self) -> Result<(), Fatal> {
-        self.deletions.vacancies.flushed();
-        self.review_holds()
-    }
-
-    /// Releases the young holds of deletions whose files git still has, or that new files have replaced.
-    pub(in crate::engine) fn review_holds(&mut self) -> Result<(), Fatal> {
-        let (now_ms, rule) = (self.clock.now_ms, self.deletions.held.rule);
-        if !self.may_weigh() || !self.deletions.held.begin_review(&self.pending, now_ms) {
-            return Ok(());
-        }
-        self.recall_holds()?;
-        let young = self.deletions.held.releasable(now_ms);
-        if young.is_empty() {
-            return Ok(());
-        }
-        for number in &young {
-            // They may have copies by now.
-            let held = self.deletions_of(self.pending.held_in(*number).collect::<Vec<_>>())?;
-            let kept = self.kept_by_git(&held.iter().map(|it| it.row).collect())?;
-            let lost: BTreeSet<_> = self.losses_among(&held)?.into_iter().map(|it| it.0).collect();
-            for it in held.iter().filter(|it| kept.contains(&it.row) || !lost.contains(&it.file)) {
-                if self.deletions.held.breaker.remove(it.file).is_some() {
-                    self.deletions.held.note_replaced(*number);
-                }
-            }
-        }
-        self.take_replaced(SeriesEnd::Complete)?;
-        if self.deletions.held.breaker.mass(rule).is_some() {
-            return Ok(());
-        }
-        for number in young {
-            if self.deletions.held.is_mostly_replaced(number) {
-                self.release(self.pending.held_in(number).collect())?;
-                log::warn!("event=hold_ended hold={} why=replaced", self.hold_name(number));
-            }
-        }
-        Ok(())
-    }
-
     /// Counts the undecided holds of the last run in the window of the breaker. After a restart during an accident,
     /// further deletions belong to it.
-    fn recall_holds(&mut self) -> Result<(), Fatal> {
+    pub(super) fn recall_holds(&mut self) -> Result<(), Fatal> {
         let (now_ms, wall_ms) = (self.clock.now_ms, wall_ms(&self.disk.folder));
         for number in self.deletions.held.recall(&self.pending, now_ms, wall_ms) {
             let held = self.deletions_of(self.pending.held_in(number).collect::<Vec<_>>())?;
             for it in held.iter().filter(|it| it.kind == DeletedKind::Directory) {
                 self.row(it.row)?.map_or(Ok(()), |row| self.note_vacancy(&row))?;
             }
-            let (size, losses) = (self.folder_size(), self.losses_among(&held)?);
+            let (size, losses) =
+                (self.folder_size(), self.losses_among(&held, &Survey::default())?);
             self.deletions.held.breaker.count(size, losses);
             self.note_fates(&held, |_| Fate::Held(number));
         }
@@ -222,9 +215,13 @@ impl Engine {
 
     /// When deletions or holds have to be weighed without an event.
     pub(in crate::engine) fn guard_deadline(&self) -> Option<u64> {
-        let review_ms = self.deletions.held.review_ms(self.deletions.vacancies.arrived_ms());
+        let review_ms = self.deletions.reviews.due_ms(self.deletions.vacancies.arrived_ms());
         let restore_ms = self.next_tick(self.deletions.rejections.has_to_send());
-        let slice_ms = self.has_work_on_holds().then_some(self.clock.now_ms);
+        let is_surveying = self.deletions.reviews.is_busy()
+            || self.deletions.ended_series.as_ref().is_some_and(|it| !it.survey.is_complete());
+        // Nothing is weighed while the disk is full.
+        let has_slices = self.has_work_on_holds() || is_surveying && !self.is_stalled();
+        let slice_ms = has_slices.then_some(self.clock.now_ms);
         [review_ms, restore_ms, slice_ms, self.deletions.rejections.deadline()]
             .into_iter()
             .flatten()

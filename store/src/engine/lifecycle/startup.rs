@@ -119,6 +119,7 @@ impl Engine {
         let is_founding = founding_mark::exists(&state, options.newest)?;
         let mounts = Mounts::new(&folder, Saves::load(state.dir()?)?);
         let directories = Directories { folder, state, history };
+        let is_simulated = directories.folder.is_simulated();
         let owners = Owners::new(options.owners, options.accounts, options.missing_accounts);
         Ok(Self {
             me,
@@ -130,7 +131,7 @@ impl Engine {
             pending: Pending::default(),
             disk: DiskState::new(directories, identity, owners, &index)?,
             outbound: Outbound::default(),
-            deletions: Deletions::new(options.holds, options.brake),
+            deletions: Deletions::new(options.holds, options.brake, is_simulated),
             lost_lists: LostLists::default(),
             sightings: Sightings::default(),
             cluster: ClusterState::new(options.newest, is_founding),

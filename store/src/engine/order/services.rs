@@ -53,6 +53,12 @@ impl ServiceWork {
         self.without_readers.at(path).is_service()
     }
 
+    /// Treats a directory as a service without readers, until the rules change.
+    #[cfg(test)]
+    pub(in crate::engine) fn assume_no_readers(&mut self, directory: RelPath) {
+        self.without_readers = std::iter::once(directory).collect();
+    }
+
     /// The zone that a pending row is in.
     pub(in crate::engine) fn zone(&self, id: LocalId) -> Zone {
         self.rows.get(&id).copied().unwrap_or_default()

@@ -371,9 +371,9 @@ impl Pending {
         self.enter(id, Stage::Weighing);
     }
 
-    /// All deletions that await the check have passed it, and go to the outbox.
-    pub(super) fn pass_deletions(&mut self) {
-        for id in self.weighing().collect::<Vec<_>>() {
+    /// All deletions that await the check have passed it and go to the outbox, except those that are about to be held.
+    pub(super) fn pass_deletions(&mut self, held: &BTreeSet<LocalId>) {
+        for id in self.weighing().filter(|id| !held.contains(id)).collect::<Vec<_>>() {
             self.clear_deletion(id, Clearance::Passed);
         }
     }

@@ -78,7 +78,7 @@ fn a_blocked_row_lets_the_others_go_first() {
 fn a_later_hold_takes_passed_deletions_but_not_approved_ones() {
     let mut pending = Pending::default();
     pending.check_deletion(ONE);
-    pending.pass_deletions();
+    pending.pass_deletions(&BTreeSet::new());
     pending.hold(TWO, 1);
     pending.approve_deletion(TWO);
     assert_eq!(pending.recall_passed(), [ONE]);
@@ -89,7 +89,7 @@ fn a_later_hold_takes_passed_deletions_but_not_approved_ones() {
 fn a_passed_deletion_is_not_checked_again_after_a_failed_proposal() {
     let mut pending = Pending::default();
     pending.check_deletion(ONE);
-    pending.pass_deletions();
+    pending.pass_deletions(&BTreeSet::new());
     pending.send(ONE);
     pending.land(ONE);
     pending.check_deletion(ONE);
@@ -176,7 +176,7 @@ fn transition(pending: &mut Pending, (kind, id): (u8, LocalId), step: u64, stat:
         9 => drop(pending.send(id)),
         10 => pending.land(id),
         11 => pending.check_deletion(id),
-        12 => pending.pass_deletions(),
+        12 => pending.pass_deletions(&BTreeSet::new()),
         13 => drop(pending.recall_passed()),
         14 => pending.hold(id, u32::from(step.is_multiple_of(2))),
         15 => pending.approve_deletion(id),

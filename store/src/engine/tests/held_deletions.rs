@@ -11,7 +11,7 @@ use crate::engine::peer_message::PeerMessage;
 use crate::engine::pending::explanation::FlushRule;
 use crate::engine::ports::{Answer, HeldFiles, HoldChoice, HoldLine, Query};
 use crate::observation::{Hint, Sighting};
-use crate::series::PAUSE_MS;
+use crate::series::{PAUSE_MS, WAIT_MS_MAX};
 
 /// Held above 4 files and a quarter.
 const RULE: HoldRule = HoldRule::Above { files: 4, percent: 25 };
@@ -104,10 +104,10 @@ fn what_is_rejected_comes_back() {
     assert_eq!(fleet.hosts[0].tree().len(), before.len() - 1, "and single deletions go on");
 }
 
-/// A hold of several slices, in directories of two levels.
-fn large_hold() -> (Fleet, usize) {
+/// The fleet with so many further directories of 40 files below `d`, and the number of its rows.
+fn large_tree(directories: usize) -> (Fleet, usize) {
     let mut fleet = fleet();
-    for directory in 0..30 {
+    for directory in 0..directories {
         std::fs::create_dir(fleet.hosts[1].path(&format!("d/sub{directory}"))).unwrap();
         for file in 0..40 {
             fleet.hosts[1]
@@ -116,8 +116,119 @@ fn large_hold() -> (Fleet, usize) {
     }
     fleet.converge();
     let rows = fleet.hosts[1].tree().len();
-    remove_all(&mut fleet);
     (fleet, rows)
+}
+
+/// A tree that takes a dozen slices, since those are small.
+fn sliced_tree() -> (Fleet, usize) {
+    let (mut fleet, rows) = large_tree(2);
+    fleet.hosts[1].engine().deletions.slice_rows = 8;
+    (fleet, rows)
+}
+
+/// A hold of several slices of the usual size.
+fn large_hold() -> (Fleet, usize) {
+    let (mut fleet, rows) = large_tree(30);
+    remove_all(&mut fleet);
+    fleet.finish_slices(rows);
+    (fleet, rows)
+}
+
+impl Fleet {
+    /// Lets node 2 do all of its slices while no time passes. It has to hold so many rows then.
+    fn finish_slices(&mut self, rows: usize) {
+        for _ in 0..50 {
+            self.pass(1, 0);
+        }
+        assert_eq!(self.hosts[1].engine().pending.held_count(), rows);
+    }
+}
+
+/// Deletes `d` of a large tree, and makes the first pass after the series has ended. Returns the number of deleted rows.
+fn begin_weighing(fleet: &mut Fleet) -> usize {
+    std::fs::remove_dir_all(fleet.hosts[1].path("d")).unwrap();
+    fleet.look(1);
+    let rows = fleet.hosts[1].engine().pending.weighing_count();
+    fleet.pass(1, WAIT_MS_MAX);
+    rows
+}
+
+#[test]
+fn a_large_deletion_is_weighed_and_held_in_slices_and_none_of_it_passes() {
+    let (mut fleet, _) = sliced_tree();
+    let entries = fleet.log_len();
+    let rows = begin_weighing(&mut fleet);
+    let mut counts = vec![fleet.hosts[1].engine().pending.held_count()];
+    assert_eq!(counts, [0], "it was weighed in one pass");
+    for _ in 0..50 {
+        fleet.pass(1, 0);
+        counts.push(fleet.hosts[1].engine().pending.held_count());
+    }
+    assert!(counts.windows(2).all(|pair| pair[1] - pair[0] <= 2 * 8), "{counts:?}");
+    assert_eq!(counts.last(), Some(&rows));
+    fleet.settle();
+    assert_eq!(fleet.log_len(), entries);
+}
+
+#[test]
+fn a_decision_about_a_hold_that_is_being_filled_covers_all_of_it() {
+    for is_approved in [true, false] {
+        let (mut fleet, all) = sliced_tree();
+        let rows = begin_weighing(&mut fleet);
+        while fleet.hosts[1].engine().pending.held_count() == 0 {
+            fleet.pass(1, 0);
+        }
+        let engine = fleet.hosts[1].engine();
+        assert!(engine.pending.held_count() < rows);
+        let choice = HoldChoice::All;
+        let answer = if is_approved { engine.approve(&choice) } else { engine.reject(&choice) };
+        assert_eq!(answer.unwrap(), Answer::Decided { count: rows });
+        fleet.finish_slices(0);
+        fleet.converge();
+        fleet.assert_same();
+        assert_eq!(fleet.hosts[0].tree().len(), if is_approved { all - rows } else { all });
+    }
+}
+
+/// The survey has seen the copies. They are gone when the deletion is decided.
+#[test]
+fn copies_that_vanish_during_a_survey_make_up_for_nothing() {
+    let (mut fleet, _) = sliced_tree();
+    super::tools::copy_tree(&fleet.hosts[1].path("d"), &fleet.hosts[1].path("copy"));
+    fleet.converge();
+    let before = fleet.hosts[0].tree();
+    let rows = begin_weighing(&mut fleet);
+    std::fs::remove_dir_all(fleet.hosts[1].path("copy")).unwrap();
+    // A walk would let the survey begin anew.
+    let gone = fleet.see(1, &rel("copy")).unwrap();
+    fleet.sight(1, gone);
+    fleet.finish_slices(2 * rows);
+    fleet.settle();
+    assert_eq!(fleet.hosts[0].tree(), before);
+}
+
+#[test]
+fn a_flush_waits_for_the_review_that_ends_a_large_hold() {
+    let (mut fleet, _) = sliced_tree();
+    let saved = fleet.hosts[1].state().with_extension("saved");
+    super::tools::copy_tree(&fleet.hosts[1].path("d"), &saved);
+    let rows = begin_weighing(&mut fleet);
+    fleet.finish_slices(rows);
+
+    std::fs::rename(saved, fleet.hosts[1].path("elsewhere")).unwrap();
+    fleet.look(1);
+    while fleet.hosts[1].proposed.is_some() {
+        fleet.commit(1);
+        while fleet.deliver(1) {}
+    }
+    assert_eq!(fleet.hosts[1].engine().pending.held_count(), rows);
+    let answer = fleet.ask_only(1, Query::Flush { below: rel(""), timeout_ms: 600_000 });
+    while fleet.answer_asks(1) {}
+    assert_eq!(fleet.hosts[1].engine().pending.held_count(), rows, "the review took one pass");
+    fleet.finish_slices(0);
+    fleet.converge();
+    assert!(matches!(answer.try_recv(), Ok(Answer::Flushed(_))));
+    assert!(!fleet.hosts[0].path("d").exists());
 }
 
 #[test]

@@ -1,0 +1,74 @@
+//! What the guard reads about many deletions before it decides about them.
+//!
+//! That takes several lookups for each row, and seconds for a large tree. So it is done in slices, while the engine goes
+//! on. The findings may be outdated when they are used, so only those that speak for a hold are believed: that git does
+//! not have a file, and that no copy of it remains. Whatever would let a deletion pass is read again for the decision,
+//! like each row that the survey does not know.
+
+use foldhash::HashMap;
+
+use crate::content_id::ContentId;
+use crate::engine::deletions::losses::Deletion;
+use crate::placed::LocalId;
+
+/// The findings about some deleted rows. The default knows nothing, and is complete.
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    unread: Vec<LocalId>,
+    rows: HashMap<LocalId, SurveyedRow>,
+    /// Whether a remaining file has a content.
+    has_copy: HashMap<ContentId, bool>,
+}
+
+#[derive(Debug)]
+struct SurveyedRow {
+    deletion: Deletion,
+    is_kept_by_git: bool,
+}
+
+impl Survey {
+    /// A survey of these rows. One slice is left to the decision, so the rows of a small series are read only once.
+    pub(super) fn of(rows: impl Iterator<Item = LocalId>, slice: usize) -> Self {
+        Self { unread: rows.skip(slice).collect(), ..Self::default() }
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.unread.is_empty()
+    }
+
+    /// Whether it has found nothing.
+    pub(super) fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
+    /// Takes the rows that are read next.
+    pub(super) fn next_rows(&mut self, slice: usize) -> Vec<LocalId> {
+        self.unread.split_off(self.unread.len().saturating_sub(slice))
+    }
+
+    pub(super) fn note_row(&mut self, deletion: Deletion, is_kept_by_git: bool) {
+        self.rows.insert(deletion.row, SurveyedRow { deletion, is_kept_by_git });
+    }
+
+    pub(super) fn note_content(&mut self, content: ContentId, has_copy: bool) {
+        self.has_copy.insert(content, has_copy);
+    }
+
+    pub(super) fn knows_content(&self, content: ContentId) -> bool {
+        self.has_copy.contains_key(&content)
+    }
+
+    pub(super) fn deletion(&self, row: LocalId) -> Option<&Deletion> {
+        self.rows.get(&row).map(|it| &it.deletion)
+    }
+
+    /// Whether git has to be asked about a row.
+    pub(super) fn may_be_kept_by_git(&self, row: LocalId) -> bool {
+        self.rows.get(&row).is_none_or(|it| it.is_kept_by_git)
+    }
+
+    /// Whether the remaining files with a content have to be counted.
+    pub(super) fn may_have_copy(&self, content: ContentId) -> bool {
+        self.has_copy.get(&content).copied().unwrap_or(true)
+    }
+}
