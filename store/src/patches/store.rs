@@ -36,6 +36,9 @@ pub(super) struct State {
     pub(super) broken: BTreeSet<ContentId>,
     /// The newest trees of each file.
     pub(super) trees: BTreeMap<ContentId, Arc<Tree>>,
+    /// One entry for each of the next looks that miss a version.
+    #[cfg(test)]
+    hidden: Vec<ContentId>,
 }
 
 /// One version.
@@ -252,9 +255,19 @@ impl PatchStore {
     /// Keeps a version, if this host [has](Self::has) it.
     #[must_use]
     pub fn hold(&self, version: ContentId) -> Option<Hold> {
+        #[cfg(test)]
+        if self.state().hidden.pop_if(|hidden| *hidden == version).is_some() {
+            return None;
+        }
         let state = self.state();
         let stored = state.versions.get(&version).filter(|it| !it.is_forgotten)?;
         state.is_sound(version).then(|| Hold { version, _count: stored.holds.clone() })
+    }
+
+    /// Lets so many looks miss a version, as if it arrived only after them.
+    #[cfg(test)]
+    pub(crate) fn hide_for(&self, looks: usize, version: ContentId) {
+        self.state().hidden = vec![version; looks];
     }
 
     /// All versions with a patch, also those that cannot be read.

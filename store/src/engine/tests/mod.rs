@@ -49,6 +49,7 @@ mod own_proposals;
 mod owners;
 mod partitions;
 mod past;
+mod patches;
 mod path_barriers;
 mod peer_status;
 mod pending_work;
