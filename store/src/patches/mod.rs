@@ -12,6 +12,7 @@
 
 mod adding;
 mod format;
+mod leaves;
 mod merging;
 mod reading;
 mod store;

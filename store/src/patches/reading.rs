@@ -56,12 +56,23 @@ impl PatchStore {
 
     /// The tree of the first version in a chain, from the nearest one that is in memory.
     pub(super) fn load(&self, chain: &Chain) -> Result<Arc<Tree>, PatchError> {
+        self.load_beside(chain, None)
+    }
+
+    /// Loads a tree while the caller has that of another version. If that one is in the chain, the two share their equal
+    /// groups, and the patches before it are not read again.
+    fn load_beside(
+        &self,
+        chain: &Chain,
+        other: Option<(ContentId, &Arc<Tree>)>,
+    ) -> Result<Arc<Tree>, PatchError> {
         let cached = {
             let state = self.state();
-            chain
-                .iter()
-                .enumerate()
-                .find_map(|(at, (it, _))| Some((at, state.trees.get(it)?.clone())))
+            let in_memory = |version: &ContentId| match other {
+                Some((its, tree)) if its == *version => Some(tree),
+                _ => state.trees.get(version),
+            };
+            chain.iter().enumerate().find_map(|(at, (it, _))| Some((at, in_memory(it)?.clone())))
         };
         let (count, mut tree) = cached.unwrap_or((chain.len(), Arc::default()));
         let links = chain.get(..count).unwrap_or_default();
@@ -177,8 +188,10 @@ impl PatchStore {
         version: ContentId,
     ) -> Result<(), PatchError> {
         let chain = self.chain(version)?;
-        let tree = self.load(&chain)?;
-        let numbers = match summary.basis.map(|it| self.load(&self.chain(it)?)) {
+        let basis = summary.basis.map(|it| self.load(&self.chain(it)?));
+        let sound_basis = basis.as_ref().and_then(|it| it.as_ref().ok());
+        let tree = self.load_beside(&chain, summary.basis.zip(sound_basis))?;
+        let numbers = match basis {
             None => tree.differing(&Tree::default()),
             Some(Ok(basis)) => tree.differing(&basis),
             Some(Err(_)) => summary.lacking(&tree),

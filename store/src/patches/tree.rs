@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use pickbox_types::block_tree::{self, BLOCK_BYTES, Block, GROUP_BLOCKS, Node};
 use twox_hash::XxHash3_128;
 
+use super::leaves::Leaves;
 use crate::content_id::ContentId;
 
 /// The number of a block in its file.
@@ -46,13 +47,14 @@ fn sum_of(block: &Block) -> u128 {
 
 #[derive(Clone, Debug)]
 struct Group {
-    leaves: [Leaf; GROUP_BLOCKS],
+    leaves: Leaves,
     hash: OnceLock<Node>,
 }
 
 impl Group {
     fn hash(&self) -> Node {
-        *self.hash.get_or_init(|| block_tree::group(&self.leaves.map(|it| it.hash)))
+        let hash_at = |at| self.leaves.get(at).map_or(block_tree::ZEROS, |it: &Leaf| it.hash);
+        *self.hash.get_or_init(|| block_tree::group(&std::array::from_fn(hash_at)))
     }
 }
 
@@ -91,7 +93,7 @@ impl Tree {
         self.size = size;
         let (blocks, count) = (self.blocks(), self.blocks().div_ceil(GROUP_BLOCKS));
         if count > self.groups.len() {
-            let zeros = Group { leaves: [Leaf::ZEROS; GROUP_BLOCKS], hash: OnceLock::new() };
+            let zeros = Group { leaves: Leaves::zeros(), hash: OnceLock::new() };
             self.groups.resize(count, Arc::new(zeros));
         }
         self.groups.truncate(count);
