@@ -175,6 +175,7 @@ pub struct ContentWorker {
     unflushed_bytes: usize,
     /// What ended the last sleep.
     first_command: Option<ContentCommand>,
+    /// What ended the last sleep, or waits for the engine to take its events.
     first_message: Option<BulkEvent>,
     served: VecDeque<(ContentId, ContentFile)>,
     damaged: DamagedFiles,
@@ -200,6 +201,10 @@ enum TurnResult {
     Worked,
     Idle,
     Over,
+}
+
+fn is_for_engine(event: &BulkEvent) -> bool {
+    matches!(event, BulkEvent::Message { bytes, .. } if bytes.first() == Some(&ENGINE_TAG))
 }
 
 impl ContentWorker {
@@ -362,16 +367,18 @@ impl ContentWorker {
     }
 
     fn take_messages(&mut self) -> TurnResult {
-        if self.has_event_backlog() {
-            return TurnResult::Idle;
-        }
         let moved = |counts: TransferCounts| counts.sent + counts.received;
         let moved_max = moved(self.counts) + BYTES_PER_TURN;
         for taken in 0..MESSAGES_PER_TURN {
-            if moved(self.counts) >= moved_max || self.has_event_backlog() {
+            if moved(self.counts) >= moved_max {
                 break;
             }
             match self.first_message.take().map_or_else(|| self.parts.messages.try_recv(), Ok) {
+                // It could add to the backlog. A message for the engine cannot, and its sender would seem offline if it waited.
+                Ok(event) if self.has_event_backlog() && !is_for_engine(&event) => {
+                    self.first_message = Some(event);
+                    return if taken == 0 { TurnResult::Idle } else { TurnResult::Worked };
+                }
                 Ok(event) => self.bulk_event(event),
                 Err(TryRecvError::Disconnected) => return TurnResult::Over,
                 Err(TryRecvError::Empty) if taken == 0 => return TurnResult::Idle,
@@ -538,7 +545,7 @@ impl ContentWorker {
         let mut select = Select::new();
         select.recv(&self.parts.commands);
         select.recv(self.patches.jobs.results());
-        if !self.has_event_backlog() {
+        if self.first_message.is_none() {
             select.recv(&self.parts.messages);
         }
         select.send(&self.parts.events);

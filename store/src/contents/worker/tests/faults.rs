@@ -4,15 +4,19 @@ use std::fs;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
+use pickbox_raft::bulk::BulkEvent;
+use pickbox_raft::clock;
 use pickbox_raft::core::ids::Index;
 
-use super::rig::{Cluster, MIB};
+use super::rig::{Cluster, MIB, node};
 use crate::content_id::ContentId;
 use crate::contents::chunks::tests::{noise, split};
 use crate::contents::chunks::{CHUNK_BYTES_MAX, Chunk};
 use crate::contents::message::{Message, decode};
 use crate::contents::remnants::SUCCESSOR_WAIT;
-use crate::contents::{ContentCommand, ContentEvent, FetchForm, envelope};
+use crate::contents::worker::EVENTS_WAITING_MAX;
+use crate::contents::{ContentCommand, ContentEvent, FetchForm, Ticket, envelope};
+use crate::engine::ENGINE_TAG;
 
 /// Whether a frame has a piece or a page.
 fn has_payload(frame: &[u8]) -> bool {
@@ -284,4 +288,28 @@ fn a_copy_that_is_named_while_the_engine_takes_the_first_does_not_stay() {
     cluster.command(2, ContentCommand::Adopted { content, author: super::rig::node(1) });
     cluster.settle();
     assert!(cluster.staging_names(2).is_empty());
+}
+
+#[test]
+fn a_message_for_the_engine_passes_while_the_engine_takes_no_events() {
+    let mut cluster = Cluster::new(2);
+    cluster.settle();
+    let inbox = cluster.net().inboxes[&node(1)].clone();
+    let worker = &mut cluster.nodes.get_mut(&1).unwrap().worker;
+    let (to_engine, engine) = crossbeam_channel::unbounded();
+    let (full, _not_taken) = crossbeam_channel::bounded(0);
+    worker.parts.engine = to_engine;
+    worker.parts.events = full;
+    (0..EVENTS_WAITING_MAX).for_each(|_| worker.notify(ContentEvent::Changed(Ticket(1))));
+
+    let bytes = vec![ENGINE_TAG, 7];
+    inbox.send(BulkEvent::Message { from: node(2), bytes, arrived: clock::now() }).unwrap();
+    inbox.send(BulkEvent::Down(node(2))).unwrap();
+    worker.turn();
+    assert_eq!(engine.try_recv(), Ok((node(2), vec![7])));
+    assert!(worker.links.contains_key(&node(2)), "all else waits");
+
+    worker.waiting_events.clear();
+    worker.turn();
+    assert!(!worker.links.contains_key(&node(2)), "and is not lost");
 }
