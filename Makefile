@@ -328,7 +328,7 @@ test-kernel: $(BUILT) ## run the short cluster test on Debian's kernel (6.1 on D
 	tests/system/kernel $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))kernel $(T)
 
 ##@ Benchmarks
-.PHONY: bench bench-ageing bench-bursts bench-busy bench-catch-up bench-copies bench-costly bench-cuts bench-growth bench-hooks bench-mirrors bench-nodes bench-past bench-scan bench-transfers
+.PHONY: bench bench-ageing bench-bursts bench-busy bench-catch-up bench-copies bench-costly bench-cuts bench-growth bench-holds bench-hooks bench-links bench-mirrors bench-nodes bench-past bench-scan bench-transfers
 
 bench: build ## run the benchmarks, some minutes; every bench target but bench-ageing and bench-cuts takes AGAINST=COMMIT ROUNDS=3
 	$(BENCH)
@@ -358,8 +358,15 @@ bench-cuts: $(if $(PICKBOX),,$(BUILT)) ## measure a service without and with cut
 bench-growth: build ## measure the cost of a file while three folders grow (FILES=1000000); needs 20 GB and 10 minutes
 	$(BENCH) growth
 
+bench-holds: build ## measure how long requests wait while a large deletion is held, rejected and approved (FILES=100000); needs 3 GB
+	$(BENCH) holds
+
 bench-hooks: build ## measure how soon a hook starts on the other nodes after a change (OPS=60)
 	$(BENCH) hooks
+
+bench-links: build ## measure transfers, and an edit beside them, over poor connections (ONLY=far,lossy,narrow,busy); needs root and 4 GB
+	scripts/setup ip tc nsenter python3
+	$(BENCH) links
 
 bench-mirrors: build ## measure a release and edits with many mirrors, and one beside lsyncd (MIRRORS=100 FILES=500 OPS=30); needs 1 GB
 	scripts/setup rsync lsyncd=lsyncd

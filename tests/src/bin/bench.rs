@@ -12,8 +12,8 @@ use std::process::{Command, Stdio};
 use std::{env, fs, io};
 
 use pickbox_tests::bench::{
-    Parts, Plan, Row, ScanPlan, bursts, busy, catch_up, comparison, copies, costly, growth, hooks,
-    many_nodes, mirrors, past, run, scan, table, transfers,
+    Parts, Plan, Row, ScanPlan, bursts, busy, catch_up, comparison, copies, costly, growth, holds,
+    hooks, links, many_nodes, mirrors, past, run, scan, table, transfers,
 };
 use pickbox_tests::cluster::env_number;
 
@@ -57,6 +57,8 @@ fn measure(directory: &Path) -> Vec<Row> {
             busy(directory, &env::var("ONLY").unwrap_or_default(), env_number("ROUNDS", 3), say)
         }
         Some("costly") => costly(directory, say),
+        Some("holds") => holds(directory, env_number("FILES", 100_000), say),
+        Some("links") => links(directory, &env::var("ONLY").unwrap_or_default(), say),
         Some("hooks") => hooks(directory, env_number("OPS", 60)),
         Some("scan") => scan(directory, ScanPlan::from_environment(), say),
         Some("catch-up") => {
@@ -75,7 +77,7 @@ fn measure(directory: &Path) -> Vec<Row> {
         Some("transfers") => transfers(directory, env_number("BIG_MIB", 1024), say),
         Some(other) => {
             eprintln!(
-                "bench: '{other}' is not known: pass nothing, scan, bursts, busy, catch-up, copies, costly, growth, hooks, mirrors, nodes, past or transfers"
+                "bench: '{other}' is not known: pass nothing, scan, bursts, busy, catch-up, copies, costly, growth, holds, hooks, links, mirrors, nodes, past or transfers"
             );
             std::process::exit(2);
         }

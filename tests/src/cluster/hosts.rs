@@ -167,7 +167,13 @@ impl Network {
         assert!(output.status.success(), "nft says {output:?} to\n{script}");
     }
 
-    fn switch(&self) -> String {
+    /// The switch's ends of all cables.
+    pub(super) fn ports(&self) -> Vec<&str> {
+        self.hosts.iter().map(|host| host.port.as_str()).collect()
+    }
+
+    /// The namespace of the switch.
+    pub(super) fn switch(&self) -> String {
         format!("{}-switch", self.name)
     }
 }
@@ -286,7 +292,7 @@ fn signal_all_within(name: &str, signal: Signal) -> bool {
     !text.trim().is_empty()
 }
 
-fn ip(line: &str) {
+pub(super) fn ip(line: &str) {
     run("ip", &line.split(' ').collect::<Vec<&str>>());
 }
 

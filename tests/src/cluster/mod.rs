@@ -8,6 +8,7 @@
 mod browser;
 mod commands;
 mod daemon;
+mod delay_line;
 mod door;
 mod hosted;
 pub mod hosts;
@@ -42,6 +43,7 @@ use pickbox_store::problem_kind::ProblemKind;
 
 pub use browser::Browser;
 pub use daemon::{Daemon, Signal, daemon_program, tool_program};
+pub use delay_line::DelayLine;
 pub use door::Door;
 pub use hosts::{Host, Network};
 pub use load::{Acknowledged, Client, Load, Outcome};
