@@ -91,7 +91,7 @@ fn measure(root: &Path, link: Link, what: &str) -> Vec<Row> {
         fs::create_dir(&root).expect("the bench directory");
         Place { logs: root.clone(), root, launcher: Vec::new() }
     };
-    let cluster = Cluster::start_on_hosts_in((0..3).map(place));
+    let mut cluster = Cluster::start_on_hosts_in((0..3).map(place));
     let _line = match link {
         Link::Far => Some(DelayLine::start(cluster.network(), DELAY, 0)),
         Link::Lossy => Some(DelayLine::start(cluster.network(), DELAY, 1)),
@@ -101,6 +101,10 @@ fn measure(root: &Path, link: Link, what: &str) -> Vec<Row> {
         }
         Link::Busy => None,
     };
+    // TCP remembers the link on which a connection began, and the floor has new connections.
+    (0..3).for_each(|node| cluster.kill(node));
+    (0..3).for_each(|node| cluster.restart(node));
+    cluster.await_flushed();
     let writer = (cluster.leader() + 1) % 3;
     let receivers = [(writer + 1) % 3, (writer + 2) % 3];
     sync(root);
