@@ -1,4 +1,4 @@
-//! How many bytes may be requested from one peer while a service waits for some.
+//! How many bytes may be requested from one peer while a service waits for some, or the link loses packets.
 //!
 //! Unlike [`super::window`], this one keeps the connection busy, so that TCP decides its share of the link. It allows what
 //! has arrived within a short time. So it doubles with each round trip until an answer takes that time, and the other
@@ -16,7 +16,7 @@ const PIECES: u64 = 8;
 const HORIZON_MIN: Duration = Duration::from_millis(250);
 const HORIZON_MAX: Duration = Duration::from_secs(2);
 
-/// The window of the services towards one peer.
+/// The fair window towards one peer.
 #[derive(Debug, Default)]
 pub(super) struct FairWindow {
     /// The time and length of each piece within the horizon.

@@ -7,6 +7,7 @@ mod fair_window;
 mod fetches;
 mod headroom;
 mod lanes;
+mod losses;
 mod meter;
 mod offer;
 mod offers;
@@ -23,6 +24,7 @@ mod staged;
 #[cfg(test)]
 mod tests;
 mod window;
+mod windows;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
@@ -30,13 +32,13 @@ use std::time::Duration;
 
 use pickbox_raft::core::ids::{Incarnation, NodeId};
 
-use self::fair_window::FairWindow;
 use self::fetches::Fetches;
 use self::offers::Offers;
 pub use self::ports::{Action, Done, Durability, Input, PullFailure, PullKey, Transit};
 use self::pulls::Pulls;
 use self::staged::StagedSet;
 use self::window::Window;
+use self::windows::Windows;
 use super::message::{Dialect, Message, PageForm, Source};
 use super::{ContentCommand, ContentEvent, EndedOffer};
 use crate::content_id::ContentId;
@@ -56,8 +58,7 @@ struct PeerState {
     /// Whether messages can be sent.
     up: bool,
     dialect: Dialect,
-    window: Window,
-    fair_window: FairWindow,
+    windows: Windows,
     /// See [`Message::Load`].
     processor_wait: Duration,
     /// When its last piece came.
@@ -146,7 +147,7 @@ impl Machine {
     #[must_use]
     pub fn deadline(&self) -> Option<Duration> {
         let idle = self.offers.is_empty() && self.pulls.is_empty() && self.fetches.is_empty();
-        let resumes = self.peers.values().filter_map(|peer| peer.window.resumes_at);
+        let resumes = self.peers.values().filter_map(|peer| peer.windows.usual.resumes_at);
         (!idle).then(|| resumes.fold(self.ticked + TICK, Duration::min))
     }
 
@@ -248,7 +249,7 @@ impl Machine {
 
     fn tick(&mut self) {
         // A request that still has to wait notes its time anew.
-        self.peers.values_mut().for_each(|peer| peer.window.resumes_at = None);
+        self.peers.values_mut().for_each(|peer| peer.windows.usual.resumes_at = None);
         if self.now < self.ticked + TICK {
             return self.request_from_all();
         }
@@ -264,7 +265,7 @@ impl Machine {
         let now = self.now;
         let state = self.peer(peer);
         (state.up, state.dialect, state.processor_wait) = (true, dialect, Duration::ZERO);
-        state.window = match dialect {
+        state.windows.usual = match dialect {
             Dialect::WholeFiles => Window::default(),
             Dialect::Chunks | Dialect::Patches => Window::adaptive(),
         };
@@ -310,7 +311,7 @@ impl Machine {
 
     /// Whether a peer is connected by a link on which a few short contents take no noticeable time.
     pub(crate) fn has_fast_link(&self, id: NodeId) -> bool {
-        self.peers.get(&id).is_some_and(|peer| peer.up && peer.window.is_wide())
+        self.peers.get(&id).is_some_and(|peer| peer.up && peer.windows.usual.is_wide())
     }
 
     fn is_up(&self, id: NodeId) -> bool {

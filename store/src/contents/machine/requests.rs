@@ -127,16 +127,11 @@ impl Machine {
             let Some(pull) = wanting.filter(|pull| zone.covers(pull.zone)).min_by_key(rank) else {
                 return;
             };
-            let len_max = match service {
-                Some(_) => state.fair_window.admit(unanswered, self.now),
-                None => state.window.admit(unanswered, self.now),
-            };
+            let len_max = state.windows.admit(service.is_some(), unanswered, self.now);
             let Some(range) = len_max.and_then(|len| pull.request(peer, len, self.now)) else {
                 return;
             };
-            if service.is_none() {
-                state.window.requested(range.end - range.start, self.now);
-            }
+            state.windows.requested(service.is_some(), range.end - range.start, self.now);
             (pull.last_request, self.pulls.requests) = (number, number);
             let len = u32::try_from(range.end - range.start).unwrap_or(u32::MAX);
             let request = Message::Get { source: pull.source, offset: range.start, len };
@@ -165,10 +160,7 @@ impl Machine {
             let jitter = 2 * (processor_wait + peer.processor_wait);
             let sample =
                 Sample { len, wire_bytes, asked_at: request.at, delay, jitter, unanswered };
-            // The queue that a service causes is gone when the other transfers go on.
-            if !peer.fair_window.take(&sample, now) {
-                peer.window.answered(&sample, now);
-            }
+            peer.windows.answered(&sample, now);
         }
         // First, so that the peer works while this node writes.
         self.request_pieces(from);
@@ -197,7 +189,7 @@ impl Machine {
                 if let Some(peer) = self.peers.get_mut(&request.peer)
                     && is_late(request.at.max(peer.last_piece))
                 {
-                    peer.window.stalled();
+                    peer.windows.usual.stalled();
                     late.insert((*key, request.peer));
                 }
             }

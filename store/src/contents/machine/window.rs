@@ -223,7 +223,7 @@ impl Window {
     }
 
     /// The delay over the empty link.
-    fn base(&self) -> Option<Duration> {
+    pub(super) fn base(&self) -> Option<Duration> {
         self.bases.into_iter().min().filter(|base| *base < Duration::MAX)
     }
 
@@ -404,57 +404,6 @@ mod tests {
                 let share = SLOW.run(round_trip).shares[0];
                 assert!(share >= 75, "{base_ms} ms, {more_ms} more for {lasts_ms}: {share} %");
             }
-        }
-    }
-
-    /// The bytes that a minute brings over 80 ms, if TCP sends at most `bytes_per_trip` at a time, and has to repeat every
-    /// hundredth packet.
-    fn received_with_loss(bytes_per_trip: u64) -> u64 {
-        const TRIP: Duration = Duration::from_millis(80);
-        const LOST_EVERY_BYTES: u64 = 144_800;
-        let mut window = Window::adaptive();
-        let mut under_way = VecDeque::new();
-        let mut now = START;
-        let mut sent_at = Duration::ZERO;
-        let mut delivered_at = Duration::ZERO;
-        let mut unanswered = 0;
-        let mut received = 0;
-        while now < START + Duration::from_mins(1) {
-            window.resumes_at = None;
-            while let Some(len) = window.admit(unanswered, now) {
-                window.requested(len, now);
-                sent_at = now.max(
-                    sent_at
-                        + TRIP * u32::try_from(len).unwrap()
-                            / u32::try_from(bytes_per_trip).unwrap(),
-                );
-                let is_lost = (received + unanswered) % LOST_EVERY_BYTES + len >= LOST_EVERY_BYTES;
-                // The pieces behind a lost one wait for it.
-                delivered_at = delivered_at.max(sent_at + TRIP * if is_lost { 2 } else { 1 });
-                under_way.push_back((delivered_at, len, now));
-                unanswered += len;
-            }
-            let next = under_way.front().map(|piece| piece.0);
-            now = window.resumes_at.into_iter().chain(next).min().unwrap().max(now);
-            if let Some((_, len, asked_at)) = under_way.pop_front_if(|piece| piece.0 <= now) {
-                let delay = now.saturating_sub(asked_at);
-                let jitter = Duration::ZERO;
-                window.answered(
-                    &Sample { len, wire_bytes: len, asked_at, delay, jitter, unanswered },
-                    now,
-                );
-                unanswered -= len;
-                received += len;
-            }
-        }
-        received
-    }
-
-    #[test]
-    fn lost_packets_on_a_long_link_cost_little_more_than_they_cost_tcp() {
-        for bytes_per_trip in [18_000, 60_000, 160_000] {
-            let percent = 100 * received_with_loss(bytes_per_trip) / (750 * bytes_per_trip);
-            assert!(percent >= 60, "{bytes_per_trip} bytes a round trip: {percent} %");
         }
     }
 
