@@ -11,14 +11,34 @@ use pickbox_types::block_tree::GROUP_BLOCKS;
 
 use super::tree::Leaf;
 
-/// As many groups as a file of 2 GiB has. They take 24 MiB.
-const SPARES_MAX: usize = 4096;
+/// A merge loads two whole trees beside the current one of a file. Their memory is kept for the next merge.
+const SPARES_PER_USED: usize = 2;
 
-static SPARES: Mutex<Vec<Vec<Leaf>>> = Mutex::new(Vec::new());
+/// The memory of all groups.
+#[derive(Default)]
+struct Pool {
+    used: usize,
+    spares: Vec<Vec<Leaf>>,
+}
 
-fn spares() -> MutexGuard<'static, Vec<Vec<Leaf>>> {
+static POOL: Mutex<Pool> = Mutex::new(Pool { used: 0, spares: Vec::new() });
+
+fn pool() -> MutexGuard<'static, Pool> {
     // A panic elsewhere ends the process.
-    SPARES.lock().unwrap_or_else(PoisonError::into_inner)
+    POOL.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Pool {
+    fn take(&mut self) -> Vec<Leaf> {
+        self.used += 1;
+        self.spares.pop().unwrap_or_default()
+    }
+
+    fn give_back(&mut self, memory: Vec<Leaf>) {
+        self.used -= 1;
+        self.spares.push(memory);
+        self.spares.truncate(SPARES_PER_USED * self.used);
+    }
 }
 
 /// Exactly [`GROUP_BLOCKS`] leaves.
@@ -31,7 +51,7 @@ impl Leaves {
     }
 
     fn copy_of(leaves: &[Leaf]) -> Self {
-        let mut memory = spares().pop().unwrap_or_default();
+        let mut memory = pool().take();
         memory.clear();
         memory.extend_from_slice(leaves);
         Self(memory)
@@ -46,10 +66,7 @@ impl Clone for Leaves {
 
 impl Drop for Leaves {
     fn drop(&mut self) {
-        let mut spares = spares();
-        if spares.len() < SPARES_MAX {
-            spares.push(std::mem::take(&mut self.0));
-        }
+        pool().give_back(std::mem::take(&mut self.0));
     }
 }
 
@@ -64,5 +81,27 @@ impl Deref for Leaves {
 impl DerefMut for Leaves {
     fn deref_mut(&mut self) -> &mut [Leaf] {
         &mut self.0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_is_used_again_and_goes_with_the_last_tree() {
+        let mut pool = Pool::default();
+        let mut groups: Vec<_> = (0..30).map(|_| pool.take()).collect();
+        for mut memory in groups.drain(10..) {
+            memory.reserve(GROUP_BLOCKS);
+            pool.give_back(memory);
+        }
+        groups.extend((0..20).map(|_| pool.take()));
+        assert_eq!(groups.iter().filter(|it| it.capacity() >= GROUP_BLOCKS).count(), 20);
+
+        for memory in groups {
+            pool.give_back(memory);
+        }
+        assert!(pool.spares.is_empty());
     }
 }
