@@ -9,11 +9,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use super::COMPARED_PER_COPIED;
+use crate::cuts::PAUSE_MAX_MS_DEFAULT;
 
 /// The bytes that a pause compares in a microsecond, if they are cached.
 const COMPARED_BYTES_PER_US: u64 = 4_000;
 /// Comparing more than this would use up the default pause.
 pub(crate) const COMPARED_BYTES_MAX: u64 = 3 << 30;
+
+/// The default limit grows after two overruns, so the third shows that this has not helped.
+const OVERRUNS_IN_A_ROW: u32 = 3;
 
 /// What is done with a file in place of a clone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +78,31 @@ impl Cloning {
         } else {
             Self::Preferred
         }
+    }
+}
+
+/// The pauses of a turn that have ended at their limit. They show whether comparing is too slow for this service.
+///
+/// A single long pause does not show that. A checkpoint or a busy host causes one too, and clones would make it worse.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Overruns {
+    in_a_row: u32,
+    call_for_clones: bool,
+}
+
+impl Overruns {
+    /// A pause with this limit has ended.
+    pub(crate) fn paused(&mut self, has_overrun: bool, limit_ms: u64) {
+        self.in_a_row = if has_overrun { self.in_a_row.saturating_add(1) } else { 0 };
+        // The admin has set it, so it will not grow.
+        let is_limit_short = limit_ms < PAUSE_MAX_MS_DEFAULT;
+        let has_growth_failed = self.in_a_row >= OVERRUNS_IN_A_ROW;
+        self.call_for_clones |= has_overrun && (is_limit_short || has_growth_failed);
+    }
+
+    /// Whether clones are worth trying, for the rest of the turn.
+    pub(crate) fn call_for_clones(self) -> bool {
+        self.call_for_clones
     }
 }
 
@@ -140,5 +169,20 @@ mod tests {
         assert_eq!(Cloning::choose(facts), Cloning::Preferred);
         assert!(!Reading::Compare.beats_clone(20 << 30, PER_EXTENT * 100_000));
         assert!(Reading::Compare.beats_clone(430 << 20, PER_EXTENT * 18_000));
+    }
+
+    #[test]
+    fn clones_are_tried_only_if_a_longer_pause_is_no_way_out() {
+        let after = |limit_ms, pauses: &[bool]| {
+            let mut overruns = Overruns::default();
+            for has_overrun in pauses {
+                overruns.paused(*has_overrun, limit_ms);
+            }
+            overruns.call_for_clones()
+        };
+        assert!(!after(PAUSE_MAX_MS_DEFAULT, &[true, true, false, true, true, false]));
+        assert!(after(PAUSE_MAX_MS_DEFAULT, &[true, true, true, false]));
+        assert!(!after(200, &[false]));
+        assert!(after(200, &[true, false]));
     }
 }

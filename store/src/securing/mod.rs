@@ -13,7 +13,9 @@ mod tests;
 
 use std::time::Duration;
 
-pub(crate) use self::cloning::{COMPARED_BYTES_MAX, CloneFacts, Cloning, FragmentedFiles, Reading};
+pub(crate) use self::cloning::{
+    COMPARED_BYTES_MAX, CloneFacts, Cloning, FragmentedFiles, Overruns, Reading,
+};
 pub(crate) use self::copier::{COMPARED_PER_COPIED, Copier};
 use self::patching::Compared;
 pub(crate) use self::patching::PatchStart;

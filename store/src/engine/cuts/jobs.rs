@@ -166,7 +166,7 @@ impl Step<'_> {
         let patched = wanted.iter().filter(|(.., patch)| patch.is_some());
         let patched_bytes: u64 = patched.map(|(_, entry, _)| entry.seen.stat.size).sum();
         let can_compare_in_time =
-            patched_bytes <= COMPARED_BYTES_MAX && !service.habits.had_long_pause;
+            patched_bytes <= COMPARED_BYTES_MAX && !service.habits.overruns.call_for_clones();
 
         let mut orders = Vec::new();
         let mut effort = 0_u64;

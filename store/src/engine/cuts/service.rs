@@ -21,7 +21,7 @@ use crate::folder::Stat;
 use crate::index::IndexError;
 use crate::name::RelPath;
 use crate::requests::Answer;
-use crate::securing::{FragmentedFiles, JobResult, Obstacle, Secured};
+use crate::securing::{FragmentedFiles, JobResult, Obstacle, Overruns, Secured};
 use crate::service_lag::OPEN_NAMED_MAX;
 use crate::sqlite::files::DatabaseStamp;
 use crate::sqlite::paused::Stillness;
@@ -151,15 +151,16 @@ pub(super) struct Habits {
     pub(super) growing: BTreeSet<RelPath>,
     /// Until then all files are copied whole, because one has spoiled a cut.
     pub(super) careful_until_ms: u64,
-    /// Whether a pause has lasted too long, so that clones are worth trying.
-    pub(super) had_long_pause: bool,
+    pub(super) overruns: Overruns,
     pub(super) fragmented: FragmentedFiles,
 }
 
 impl Habits {
-    /// A pause has lasted too long.
-    pub(super) fn note_long_pause(&mut self) {
-        if !std::mem::replace(&mut self.had_long_pause, true) {
+    /// A pause has ended, by itself or at its limit.
+    pub(super) fn note_pause(&mut self, has_overrun: bool, limit_ms: u64) {
+        let called_for_clones = self.overruns.call_for_clones();
+        self.overruns.paused(has_overrun, limit_ms);
+        if self.overruns.call_for_clones() && !called_for_clones {
             // The first clone of a file may be slow, so it is made before the pause.
             self.restless.clear();
         }

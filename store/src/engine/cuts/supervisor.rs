@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use super::ports::CutEffect;
 use super::service::{Interruption, Phase, ServiceCuts};
 use super::step::Step;
-use crate::cuts::growth::breaks_promise;
 use crate::cuts::open::{OpenFiles, PauseReport};
 use crate::cuts::{PAUSE_MAX_MS_ENDED, PauseAnswer, PauseStep, READY_HELD_MS};
 use crate::engine::clock::TICK_MS;
@@ -162,10 +161,7 @@ impl Step<'_> {
             PauseStep::Paused { .. } => service.supervisor.let_run(),
             PauseStep::Resumed { number, pause_us, is_whole } => {
                 service.pace.paused(pause_us, self.now_ms);
-                // A limit that the admin has set can end a shorter pause.
-                if breaks_promise(pause_us) || is_paused && !is_whole {
-                    service.habits.note_long_pause();
-                }
+                service.habits.note_pause(is_paused && !is_whole, service.supervisor.pause_max_ms);
                 if let Some(attempt) = &service.attempt {
                     service.growth.paused(pause_us, &attempt.oversized, self.now_ms);
                 }
