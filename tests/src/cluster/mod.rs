@@ -49,7 +49,7 @@ pub use hosts::{Host, Network};
 pub use load::{Acknowledged, Client, Load, Outcome};
 pub use mirror::MirrorProcess;
 pub use open_file::OpenFile;
-pub use ports::{free, free_pair};
+pub use ports::{free, free_pair, free_range};
 pub use power_disk::PowerDisk;
 pub use runner::HookRunner;
 pub use shell::Shell;

@@ -7,7 +7,7 @@ use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use pickbox_admin::client;
-use pickbox_tests::cluster::{Cluster, PATIENCE, daemon_program, tool_program};
+use pickbox_tests::cluster::{Cluster, PATIENCE, daemon_program, free_range, tool_program};
 
 fn daemon(arguments: &[&str], directory: &std::path::Path) -> Output {
     Command::new(daemon_program())
@@ -201,7 +201,10 @@ fn write_until(is_over: &AtomicBool, admin_ports: &[u16]) -> usize {
 fn a_local_cluster_starts_stops_and_is_cleaned() {
     let root = tempfile::tempdir().unwrap();
     let data = root.path().join("data");
-    let ports = ["-n", "3", "-p", "18101", "-a", "19101", "--data-dir", data.to_str().unwrap()];
+    let first_admin = free_range(3);
+    let peer = free_range(3).to_string();
+    let admin = first_admin.to_string();
+    let ports = ["-n", "3", "-p", &peer, "-a", &admin, "--data-dir", data.to_str().unwrap()];
     let cluster =
         |action: &str, more: &[&str]| tool(&[&["cluster", action], &ports[..], more].concat());
     let started = cluster("start", &[]);
@@ -215,7 +218,8 @@ fn a_local_cluster_starts_stops_and_is_cleaned() {
     assert_eq!(cluster("clean", &["--yes"]).status.code(), Some(1), "it still runs");
     let is_over = AtomicBool::new(false);
     let (restarted, written) = std::thread::scope(|scope| {
-        let writer = scope.spawn(|| write_until(&is_over, &[19101, 19102, 19103]));
+        let writer =
+            scope.spawn(|| write_until(&is_over, &[first_admin, first_admin + 1, first_admin + 2]));
         let restarted = cluster("restart", &[]);
         is_over.store(true, Ordering::Relaxed);
         (restarted, writer.join().unwrap())

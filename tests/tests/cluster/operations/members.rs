@@ -5,7 +5,9 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use pickbox_admin::status::{MemberRole, Role};
-use pickbox_tests::cluster::{Cluster, Load, PATIENCE, daemon_program, free_pair, tool_program};
+use pickbox_tests::cluster::{
+    Cluster, Load, PATIENCE, daemon_program, free_pair, free_range, tool_program,
+};
 
 /// A client's pause between two writes.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -327,8 +329,9 @@ fn a_leader_that_stops_makes_another_one_leader() {
 fn the_tool_grows_and_shrinks_a_local_cluster() {
     let root = tempfile::tempdir().unwrap();
     let data = root.path().join("data");
-    let (port, admin_port) = free_pair();
-    let (port, admin_port) = (port.to_string(), admin_port.to_string());
+    // `cluster add` gives each node the next ports.
+    let port = free_range(3).to_string();
+    let admin_port = free_range(3).to_string();
     let address = format!("127.0.0.1:{admin_port}");
     let tool = |words: &[&str]| -> Output {
         let mut command = Command::new(tool_program());
@@ -348,7 +351,8 @@ fn the_tool_grows_and_shrinks_a_local_cluster() {
     assert_eq!(code(&cluster(&["add", "-n", "2"])), Some(0));
     let status = tool(&["status", "--addr", &address]);
     assert!(!text(&status).contains("still loading"), "{status:?}");
-    let (peer, _) = free_pair();
+    // Its admin port is 1000 higher.
+    let peer = free_range(1001);
     let node_addr = format!("127.0.0.1:{peer}");
     let leader = format!("127.0.0.1:{port}");
     let join = |name: &str, leader: &str| {
