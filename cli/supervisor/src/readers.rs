@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pickbox_store::services::{ServiceAction, ServiceRecord};
+use pickbox_store::services::{ServiceAction, ServiceOrder, ServiceRecord};
 
 use crate::machine::Time;
 
@@ -22,18 +22,38 @@ impl ReaderDeclaration {
     }
 
     /// The report that is due, by a record that was just read.
+    ///
+    /// It does not wait until this host is among the service's hosts. A host that joins them without its declaration makes
+    /// every host without the service copy whole files at each cut, until the declaration follows.
     pub(crate) fn correction(
         &mut self,
         record: &ServiceRecord,
         node: &str,
         now: Time,
     ) -> Option<ServiceAction> {
-        let is_wrong = record.hosts.contains_key(node)
+        let is_wrong = record.order != ServiceOrder::Removed
             && record.without_readers.contains(node) != self.has_no_readers;
         if !is_wrong || now < self.quiet_until {
             return None;
         }
         self.quiet_until = now + AGAIN;
         Some(ServiceAction::NoReaders(self.has_no_readers))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_declares_before_it_is_among_the_hosts_but_not_for_a_removed_service() {
+        let report = |record| ReaderDeclaration::new(true).correction(record, "b", Time::ZERO);
+        let running = ServiceRecord::default();
+        let removed = ServiceRecord { order: ServiceOrder::Removed, ..ServiceRecord::default() };
+        let declared =
+            ServiceRecord { without_readers: ["b".to_owned()].into(), ..ServiceRecord::default() };
+        assert_eq!(report(&running), Some(ServiceAction::NoReaders(true)));
+        assert_eq!(report(&removed), None);
+        assert_eq!(report(&declared), None);
     }
 }

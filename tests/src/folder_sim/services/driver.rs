@@ -12,7 +12,7 @@ use pickbox_store::name::Name;
 use pickbox_store::pattern::Pattern;
 use pickbox_store::requests::Scope;
 use pickbox_store::rules::RuleChange;
-use pickbox_store::services::{ListedService, MoveFailure, ServiceAction};
+use pickbox_store::services::{ListedService, MoveFailure, ServiceAction, ServiceOrder};
 use pickbox_store::writers::standbys_path;
 use pickbox_supervisor::machine::{
     Action, Assignment, CheckResult, Defect, Effect, Event, Health, Next, Readings, SendFailure,
@@ -207,7 +207,7 @@ impl Driver {
     async fn read_record(&mut self, node: &str) -> Result<(), CliError> {
         self.listed = self.system.listed().await?;
         let is_undeclared = self.listed.as_ref().is_some_and(|it| {
-            it.record.hosts.contains_key(node) && !it.record.without_readers.contains(node)
+            it.record.order != ServiceOrder::Removed && !it.record.without_readers.contains(node)
         });
         if self.system.has_no_readers && is_undeclared {
             self.apply(Effect::Report(ServiceAction::NoReaders(true))).await;

@@ -36,7 +36,7 @@ impl Site {
         await_service(&cluster, "node1", &[]);
         let second = own(&cluster, 1, FLAGS, service);
         await_service(&cluster, "node1", &["node2"]);
-        // A supervisor declares this only after it stands by. Until then, its host patches copies.
+        // Until a host has applied the declarations, it patches copies.
         cluster.await_that("a standby without readers", |cluster| {
             let writers = cluster.status(1).map(|it| it.writers).unwrap_or_default();
             writers.iter().flat_map(|it| &it.service).any(|it| it.without_readers.len() == 2)
