@@ -228,7 +228,9 @@ pub fn join(options: &JoinOptions, cancelled: &AtomicBool) -> Result<Joined, Joi
                 "check that pickboxd is running there, that this is its --port, and that no \
                  firewall blocks it"
             }
-            Err(_) => "if this host was a member before, check that --data-dir is unchanged",
+            Err(_) => {
+                "if this host was a member before, check that its folder is mounted at the same path"
+            }
             Ok(_) => "if this lasts, run `pickbox status` on that host",
         };
         let reason = match answer {

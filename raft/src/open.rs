@@ -184,7 +184,7 @@ impl fmt::Display for Error {
                 write!(
                     f,
                     "the state directory belongs to the node {found:?}, not {wanted:?}: pass \
-                     --node-id {}, or use another --data-dir",
+                     --node-id {}, or use another folder",
                     shell_word(found)
                 )
             }

@@ -136,7 +136,7 @@ fn prepare(options: &DaemonOptions, opened: OpenedState) -> Result<(RealDisk, St
     if had_no_folder && matches!(start, Start::Join { .. }) {
         log::info!(
             "event=folder_made path=\"{}\" note=\"the folder did not exist, so this is a new node; if {} \
-             had a folder before, stop the daemon and check --data-dir\"",
+             had a folder before, stop the daemon and check this path\"",
             folder.display(),
             options.node_id
         );
@@ -144,7 +144,7 @@ fn prepare(options: &DaemonOptions, opened: OpenedState) -> Result<(RealDisk, St
     if matches!(start, Start::Bootstrap) {
         log::info!(
             "event=founding path=\"{}\" note=\"there is no state, so a NEW cluster is created; if {} was in \
-             a cluster before, stop the daemon and check --data-dir\"",
+             a cluster before, stop the daemon and check this path\"",
             folder.display(),
             options.node_id
         );

@@ -108,7 +108,7 @@ fn unreached(node: &NodeReport, report: &StatusReport) -> Option<String> {
             };
             Some(format!(
                 "cannot be reached from {} at {address}: check that the host is up, and \
-                 that pickboxd is running there with the same --data-dir as before{moved}",
+                 that its daemon runs; `pickbox status` there shows that{moved}",
                 report.node_id
             ))
         }
