@@ -56,8 +56,8 @@ pub use report::mirrors as mirror_report;
 pub use report::status::StatusReport;
 pub use report::verdict::ClusterVerdict;
 pub use report::{
-    doubt, history, hooks, node_report, problems, service_words, serving, status, transfers,
-    verdict, why,
+    doubt, history, hooks, node_report, problems, service_briefs, service_words, serving, status,
+    transfers, verdict, why,
 };
 pub use server::admin_group::{GroupSource, SystemGroups, user_number};
 pub use server::denial::{DEFAULT_ADMIN_GROUP, READER_GRANT, admin_grant};

@@ -7,8 +7,8 @@ use pickbox_types::cuts::open::PauseReport;
 use pickbox_types::requests::Freshness;
 use pickbox_types::services::Notice;
 use pickbox_types::services::{
-    Ailment, SERVICE_NAME_BYTES_MAX, SERVICES_MAX, ServiceAction, ServiceChange, ServiceRefusal,
-    is_service_name,
+    Ailment, MAINTENANCE_MAX, MaintenanceStep, SERVICE_NAME_BYTES_MAX, SERVICES_MAX, ServiceAction,
+    ServiceChange, ServiceRefusal, is_service_name,
 };
 
 use crate::protocol::arguments::split_word;
@@ -64,6 +64,11 @@ fn parse_change(json: &[u8]) -> Result<ServiceChange, Refusal> {
             if parts.flags().any(|(_, it)| it.contains(char::is_control)) =>
         {
             Err(bad("a part of the service has a control character"))
+        }
+        ServiceAction::Maintain(MaintenanceStep::Begin(length_ms))
+            if Duration::from_millis(*length_ms) > MAINTENANCE_MAX =>
+        {
+            Err(bad(format!("maintenance lasts at most {} s", MAINTENANCE_MAX.as_secs())))
         }
         ServiceAction::Attributes(_) => {
             Err(bad("only the daemon reports the attributes of a service"))
@@ -141,6 +146,10 @@ pub(crate) fn refusal(reason: ServiceRefusal) -> Refusal {
         ServiceRefusal::NotStopped => {
             (Code::Blocked, "the service is not stopped: run `pickbox service stop NAME` first")
         }
+        ServiceRefusal::NotRunning => (
+            Code::Blocked,
+            "the service is moving, or no host runs it: try again when `pickbox service list` shows it on a host",
+        ),
         ServiceRefusal::Removed => (
             Code::Blocked,
             "the service was removed from the cluster: run `pickbox service remove NAME` on its remaining hosts",

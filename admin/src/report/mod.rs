@@ -7,6 +7,7 @@ pub mod hooks;
 pub mod mirrors;
 pub mod node_report;
 pub mod problems;
+pub mod service_briefs;
 mod service_data;
 pub mod service_words;
 pub mod serving;

@@ -13,6 +13,9 @@ use pickbox_types::writers::WriterStatus;
 use crate::report::doubt::UnknownService;
 use crate::report::status::StatusReport;
 
+/// What a table shows in place of the [state](state_word) of a service that is in maintenance.
+pub const MAINTENANCE_WORD: &str = "maintenance";
+
 /// The state of the service in a directory, as far as the host of the report knows it; a dash if it has no service.
 #[must_use]
 pub fn state_word(report: &StatusReport, status: &WriterStatus) -> &'static str {
@@ -118,7 +121,8 @@ pub fn takeover_cause(Takeover { from, ailment, .. }: &Takeover) -> String {
     let former = &from.node;
     match (from.end, ailment) {
         (Some(TurnEnd::Lost), _) => format!(
-            "{former} stopped answering: the host, its network, its daemon or its supervisor failed"
+            "{former} stopped answering: the host, its network, its daemon or its supervisor failed, or most hosts \
+             were shut down"
         ),
         (_, Some(text)) => format!("{former} gave the service up, and reported: \"{text}\""),
         _ => format!("on {former} it {}", turn_words(from)),

@@ -5,7 +5,10 @@ use pickbox_types::writers::WriterStatus;
 
 use crate::report::node_report::Reached;
 use crate::report::problems::{Problem, ProblemKind, of_absent_host, of_service};
-use crate::report::service_words::{cut_words, lag_words, state_word, turn_words, unknown_words};
+use crate::report::service_briefs::ServiceBrief;
+use crate::report::service_words::{
+    MAINTENANCE_WORD, cut_words, lag_words, state_word, turn_words, unknown_words,
+};
 use crate::report::status::StatusReport;
 use crate::table::table;
 
@@ -82,10 +85,21 @@ impl StatusReport {
     /// The table of the directories with a writer; `None` if there are none.
     #[must_use]
     pub fn writers_text(&self) -> Option<String> {
+        self.writers_text_with(&[])
+    }
+
+    /// The same with the maintenance that these briefs show.
+    #[must_use]
+    pub fn writers_text_with(&self, briefs: &[ServiceBrief]) -> Option<String> {
         let row = |it: &WriterStatus| {
             let standbys =
                 if it.standbys.is_empty() { "-".to_owned() } else { it.standbys.join(",") };
-            vec![it.directory.clone(), it.writer.clone(), state_word(self, it).to_owned(), standbys]
+            let brief = briefs.iter().find(|brief| brief.directory == it.directory);
+            let state = match brief.and_then(|brief| brief.maintenance_until_ms) {
+                Some(_) => MAINTENANCE_WORD,
+                None => state_word(self, it),
+            };
+            vec![it.directory.clone(), it.writer.clone(), state.to_owned(), standbys]
         };
         let head = ["DIRECTORY", "WRITER", "SERVICE", "STANDBY"].map(str::to_owned).to_vec();
         let rows: Vec<_> = [head].into_iter().chain(self.writers.iter().map(row)).collect();

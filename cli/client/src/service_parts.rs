@@ -41,7 +41,7 @@ pub struct KnownService {
 impl KnownService {
     /// `mount` is the mount point of its whole directory. The cluster does not record that one.
     pub(super) fn new(listed: ListedService, mount: Option<PathBuf>) -> Self {
-        let ListedService { record, details } = listed;
+        let ListedService { record, details, .. } = listed;
         // A standby still has the former mount while the service is being extended.
         let mount = mount.filter(|_| details.parts.data.is_empty());
         let top = Path::new("/");

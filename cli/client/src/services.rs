@@ -1,7 +1,8 @@
 //! Reads and changes the records of a folder's services.
 
 use pickbox_admin::client::Target;
-use pickbox_admin::{Code, services};
+use pickbox_admin::service_briefs::ServiceBrief;
+use pickbox_admin::{Code, StatusReport, services};
 use pickbox_host::exit::CliError;
 use pickbox_store::name::RelPath;
 use pickbox_store::pattern::Pattern;
@@ -32,6 +33,14 @@ pub fn fetch_listed(target: &Target, freshness: Freshness) -> Result<Vec<ListedS
         Err(error) if error.code() == Some(Code::UnknownCommand) => Ok(Vec::new()),
         answer => parse(&answer?),
     }
+}
+
+/// The briefs of the services in a node's report. They lack addresses and maintenance if the node does not list those.
+#[must_use]
+pub fn fetch_briefs(target: &Target, report: &StatusReport) -> Vec<ServiceBrief> {
+    let has_records = report.writers.iter().any(|it| it.service.is_some());
+    let listed = has_records.then(|| fetch_listed(target, Freshness::Local).ok()).flatten();
+    ServiceBrief::all(report, &listed.unwrap_or_default())
 }
 
 /// The record of the service that has this directory.

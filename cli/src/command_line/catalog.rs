@@ -100,6 +100,8 @@ const EXAMPLES: &[&str] = &[
     "pickbox service move notes web2",
     "pickbox service stop notes",
     "pickbox service start notes",
+    "pickbox service maintain notes --for 30m",
+    "pickbox service maintain notes --end",
     "pickbox service remove notes",
     "pickbox service withdraw --dry-run",
     "pickbox own /srv/shared/notes -- /usr/local/bin/notes",

@@ -8,8 +8,10 @@ use std::path::Path;
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::advice::Adviser;
 use pickbox_admin::client::{Address, Target};
+use pickbox_admin::service_briefs::ServiceBrief;
 use pickbox_admin::{ClusterVerdict, StatusReport};
 use pickbox_client::ask::{ask, fetch_status, parse};
+use pickbox_client::services::fetch_briefs;
 use pickbox_client::{Session, SharedFlags};
 use pickbox_hooks::unstarted;
 use pickbox_host::exit::{CliError, Exit};
@@ -48,8 +50,7 @@ pub(crate) fn status(shared: &SharedFlags) -> Result<Exit, CliError> {
     unstarted::announce();
     let shows_all = session.is_default(shared) && !shared.json;
     let nodes = if shows_all { installed::installed_nodes() } else { Vec::new() };
-    let report_of =
-        |node: &InstalledNode| fetch_status(node.admin).map(|report| section(report, &node.folder));
+    let report_of = |node: &InstalledNode| section(&node.admin.into(), &node.folder);
     let mirrors = if shows_all { installed::installed_mirrors() } else { Vec::new() };
     if let Some((text, exit)) = of_host(&nodes, &mirrors, report_of) {
         show_text(&text)?;
@@ -61,7 +62,7 @@ pub(crate) fn status(shared: &SharedFlags) -> Result<Exit, CliError> {
     let adviser = session.adviser_from(shared, Some(&report));
     let report = report.advised(&adviser);
     if !shared.json {
-        show_text(&for_people(&report, &adviser))?;
+        show_text(&for_people(&report, &fetch_briefs(session.target(), &report), &adviser))?;
     } else if report.version == VERSION {
         show_json(&report.as_json())?;
     } else {
@@ -72,10 +73,11 @@ pub(crate) fn status(shared: &SharedFlags) -> Result<Exit, CliError> {
 }
 
 /// The text and the exit code for one of several folders.
-fn section(report: StatusReport, folder: &Path) -> (String, Exit) {
+fn section(target: &Target, folder: &Path) -> Result<(String, Exit), CliError> {
+    let report = fetch_status(target)?;
     let adviser = Adviser { folder: Some(folder.to_owned()), ..Adviser::of(&report) };
     let report = report.advised(&adviser);
-    (for_people(&report, &adviser), exit_of(report.verdict()))
+    Ok((for_people(&report, &fetch_briefs(target, &report), &adviser), exit_of(report.verdict())))
 }
 
 /// The reports of the nodes of a host, each under its folder and the flag that selects it, and the worst exit
@@ -94,8 +96,8 @@ fn of_host(
     });
     let of_mirror = mirrors.iter().map(|mirror| {
         let head = format!("{} (--folder {})", mirror.folder.display(), mirror.name);
-        let report = fetch_status(Target { address: Address::Unix(mirror.socket()), token: None });
-        (head, mirror.unit(), mirror.is_undone(), report.map(|it| section(it, &mirror.folder)))
+        let target = Target { address: Address::Unix(mirror.socket()), token: None };
+        (head, mirror.unit(), mirror.is_undone(), section(&target, &mirror.folder))
     });
     let (mut texts, mut worst) = (Vec::new(), None::<Exit>);
     for (head, unit, is_undone, report) in of_node.chain(of_mirror) {
@@ -141,7 +143,7 @@ fn database_users(report: &StatusReport) -> Vec<String> {
 }
 
 /// A summary of the cluster, and notes about the node that was asked. `STATUS` on the admin port has more.
-fn for_people(report: &StatusReport, adviser: &Adviser) -> String {
+fn for_people(report: &StatusReport, services: &[ServiceBrief], adviser: &Adviser) -> String {
     let named = |word: &'static str, lines: &[String]| -> Vec<String> {
         lines.iter().map(|line| format!("{word}: {line}\n")).collect()
     };
@@ -154,14 +156,19 @@ fn for_people(report: &StatusReport, adviser: &Adviser) -> String {
         named("history", report.history_words().as_slice()),
     ]
     .concat();
-    let mut text = format!("{}\n{}", report.verdict_text(), report.nodes_text());
+    let mut text = report.verdict_text();
+    if !services.is_empty() {
+        text.push('\n');
+        text.extend(services.iter().map(|it| it.sentence(time_text::local) + "\n"));
+    }
+    text.extend(["\n", &report.nodes_text()]);
     if let Some(hooks) = report.hooks_text() {
         text.extend(["\n", &hooks]);
     }
     if let Some(mirrors) = report.mirrors_text(adviser) {
         text.extend(["\n", &mirrors]);
     }
-    if let Some(writers) = report.writers_text() {
+    if let Some(writers) = report.writers_text_with(services) {
         text.extend(["\n", &writers]);
     }
     if let Some(words) = report.two_voters_words() {

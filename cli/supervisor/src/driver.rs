@@ -25,7 +25,8 @@ use pickbox_store::pattern::Pattern;
 use pickbox_store::requests::{Freshness, Scope};
 use pickbox_store::rules::RuleChange;
 use pickbox_store::services::{
-    ListedService, Notice, ServiceAction, ServiceDetails, ServiceOrder, ServiceRecord, TurnReport,
+    ListedService, Maintenance, Notice, ServiceAction, ServiceDetails, ServiceOrder, ServiceRecord,
+    TurnReport,
 };
 use pickbox_store::writers::standbys_path;
 
@@ -99,6 +100,7 @@ pub fn supervise(
         directory,
         record: None,
         details: ServiceDetails::default(),
+        maintenance: None,
         feed: None,
         sending: never(),
         sent: None,
@@ -148,6 +150,7 @@ struct Driver<'a> {
     reporter: Sender<ServiceAction>,
     record: Option<ServiceRecord>,
     details: ServiceDetails,
+    maintenance: Option<Maintenance>,
     feed: Option<RecordFeed>,
     sending: Receiver<Result<(), SendFailure>>,
     sent: Option<Result<(), SendFailure>>,
@@ -180,6 +183,7 @@ impl Driver<'_> {
             is_terminated: self.signals.is_terminated(),
             record: self.record.clone(),
             details: self.lookout.has_details().then(|| self.details.clone()),
+            maintenance: self.maintenance,
             health: self.health(),
             progress: self.service.progress(),
             sent: self.sent.clone(),
@@ -202,6 +206,7 @@ impl Driver<'_> {
     }
 
     fn note_record(&mut self, listed: Option<ListedService>) {
+        self.maintenance = listed.as_ref().and_then(|it| it.maintenance);
         let (record, details) = listed.map(|it| (it.record, it.details)).unzip();
         self.details = details.unwrap_or_default();
         let now = clock::now().duration_since(self.origin);
@@ -226,6 +231,10 @@ impl Driver<'_> {
                 self.lookout.set_writer(false);
             }
             Effect::Report(action) => _ = self.reporter.try_send(action),
+            Effect::SetMaintenance(is_on) => {
+                self.pauser.iter().for_each(|it| it.set_maintenance(is_on));
+                self.service.set_maintenance(is_on);
+            }
             Effect::SendAhead(until) => self.send(Scope::All, until),
             Effect::SendRest(until) => self.send(Scope::Here, until),
             Effect::StopService => {

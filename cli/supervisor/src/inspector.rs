@@ -88,7 +88,7 @@ impl Inspection {
     fn report(&mut self, former: Option<&str>) -> Option<String> {
         let Directory { target, path } = self.directory.clone();
         let records = fetch_listed(&target, Freshness::Local).ok()?;
-        let ListedService { record, details } =
+        let ListedService { record, details, .. } =
             records.iter().find(|it| it.record.directory == path)?;
         let turn = record.running().filter(|it| it.phase == TurnPhase::Started)?;
         let finding = self.finding(record, &turn.node, &records);

@@ -61,6 +61,8 @@ struct Run {
     /// The length of its earlier pauses, and since when it has been paused.
     paused_for: Duration,
     paused_since: Option<Instant>,
+    /// Whether the admin may have stopped all of its processes.
+    is_in_maintenance: bool,
 }
 
 impl Run {
@@ -136,6 +138,7 @@ impl Pauser {
     ) -> io::Result<T> {
         let mut run = self.run.lock();
         run.starts += 1;
+        run.is_in_maintenance = false;
         let (started, extent) = start()?;
         run.extent = Some(extent);
         Ok(started)
@@ -148,6 +151,11 @@ impl Pauser {
     /// No pause lasts beyond this time.
     pub(crate) fn set_deadline(&self, deadline: Instant) {
         self.run.lock().deadline = Some(deadline);
+    }
+
+    /// During maintenance, a service without a process gets cuts too. Each start ends that.
+    pub(crate) fn set_maintenance(&self, is_on: bool) {
+        self.run.lock().is_in_maintenance = is_on;
     }
 
     /// All processes of the service were ended.

@@ -32,6 +32,8 @@ const DEFAULT_PATH: &str = "/bin:/usr/bin";
 pub struct Service {
     kind: Kind,
     stop_timeout: Duration,
+    /// Whether maintenance was set since its latest start.
+    is_in_maintenance: bool,
 }
 
 #[derive(Debug)]
@@ -58,7 +60,7 @@ impl Service {
             arguments: arguments.to_vec(),
             kill: stop.kill,
         };
-        Self { kind, stop_timeout: stop.timeout.unwrap_or(STOP_TIMEOUT) }
+        Self { kind, stop_timeout: stop.timeout.unwrap_or(STOP_TIMEOUT), is_in_maintenance: false }
     }
 
     /// A systemd unit, which need not exist yet.
@@ -70,6 +72,7 @@ impl Service {
         Ok(Self {
             stop_timeout: stop.timeout.unwrap_or(unit.stop_timeout()),
             kind: Kind::Unit(unit),
+            is_in_maintenance: false,
         })
     }
 
@@ -119,8 +122,20 @@ impl Service {
     /// What it has done since its latest start.
     pub(crate) fn progress(&mut self) -> Progress {
         match &mut self.kind {
-            Kind::Command { .. } => Progress { has_started: true, crashes: 0 },
+            Kind::Command { .. } => Progress {
+                has_started: true,
+                crashes: 0,
+                is_in_maintenance: self.is_in_maintenance,
+            },
             Kind::Unit(unit) => unit.progress(),
+        }
+    }
+
+    /// Says whether its units and containers may be stopped, until its next start. A command has no such parts.
+    pub(crate) fn set_maintenance(&mut self, is_on: bool) {
+        let has_changed = std::mem::replace(&mut self.is_in_maintenance, is_on) != is_on;
+        if has_changed && let Kind::Unit(unit) = &mut self.kind {
+            unit.set_maintenance(is_on);
         }
     }
 
@@ -171,6 +186,7 @@ impl Service {
         cgroup: Option<&CommandCgroup>,
         (folder, directory): (Option<&Path>, &RelPath),
     ) -> io::Result<Command> {
+        self.is_in_maintenance = false;
         let (name, command) = match &mut self.kind {
             Kind::Command { program, arguments, kill: None } => {
                 let reaper = Reaper { grace: self.stop_timeout, program, arguments };

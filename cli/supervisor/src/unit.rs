@@ -5,6 +5,7 @@ mod containers;
 mod course;
 mod definition;
 mod gate;
+mod link;
 mod members;
 mod roster;
 mod runner;
@@ -28,7 +29,7 @@ use pickbox_store::name::RelPath;
 use pickbox_store::services::HostTrouble;
 
 use self::gate::Gate;
-use self::runner::ProgressFeed;
+use self::link::RunnerLink;
 use self::state::UnitState;
 use crate::engines::Container;
 use crate::machine::Progress;
@@ -71,7 +72,7 @@ pub(crate) struct Unit {
     /// `None` if this process may not configure systemd.
     gate: Option<Gate>,
     span: GateSpan,
-    feed: Option<ProgressFeed>,
+    link: Option<RunnerLink>,
     read_at: Instant,
     /// The times of [`WATCHED`] when the members were found.
     stamps: Option<[Option<SystemTime>; 2]>,
@@ -89,7 +90,7 @@ impl Unit {
             triggers: BTreeSet::new(),
             gate: None,
             span: GateSpan::Lasting,
-            feed: None,
+            link: None,
             read_at: clock::now(),
             stamps: None,
         };
@@ -224,8 +225,8 @@ impl Unit {
             },
             roster_path: self.roster_path(),
         };
-        let (command, feed) = runner.command()?;
-        self.feed = Some(feed);
+        let mut command = runner.command()?;
+        self.link = Some(RunnerLink::connect(&mut command)?);
         runner.roster_path.iter().try_for_each(|path| runner.roster.write(path))?;
         self.gate.iter().try_for_each(|gate| gate.open(&self.kill_script()))?;
         Ok(command)
@@ -247,7 +248,11 @@ impl Unit {
     }
 
     pub(crate) fn progress(&mut self) -> Progress {
-        self.feed.as_mut().map(ProgressFeed::latest).unwrap_or_default()
+        self.link.as_mut().map(RunnerLink::progress).unwrap_or_default()
+    }
+
+    pub(crate) fn set_maintenance(&mut self, is_on: bool) {
+        self.link.iter_mut().for_each(|it| it.set_maintenance(is_on));
     }
 
     /// The shell command that ends it at once. The first kill does not wait for systemd, and the second one gets what

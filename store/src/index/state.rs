@@ -33,7 +33,7 @@ const RULES_FORMAT: u16 = 10;
 const SERVICES_FORMAT: u16 = 12;
 /// The first format whose state row has their parts and notices.
 const PARTS_FORMAT: u16 = 13;
-/// The first format whose state row has their reports on attributes.
+/// The first format whose state row has their reports on attributes, and their maintenance.
 const ATTRIBUTES_FORMAT: u16 = 14;
 
 /// The number of records by kind.
@@ -216,6 +216,7 @@ impl State {
             }
             if self.format >= ATTRIBUTES_FORMAT {
                 row.extend(encode(&self.services.attributes())?);
+                row.extend(encode(self.services.maintenances())?);
             }
             if self.mirrors_hash.is_some() {
                 row.extend(encode(self.mirrors.as_ref())?);
@@ -258,6 +259,10 @@ impl State {
                 (attributes, rest) =
                     postcard::take_from_bytes(rest).map_err(|_| IndexError::Corrupt(WHAT))?;
                 state.services.set_attributes(attributes);
+                let maintenances;
+                (maintenances, rest) =
+                    postcard::take_from_bytes(rest).map_err(|_| IndexError::Corrupt(WHAT))?;
+                state.services.set_maintenances(maintenances);
             }
             if !rest.is_empty() {
                 state.set_mirrors(decode(rest, WHAT)?)?;

@@ -5,6 +5,7 @@
 
 mod attributes;
 mod change;
+mod maintenance;
 mod parts;
 mod readers;
 mod record;
@@ -27,6 +28,7 @@ pub use self::attributes::{
     ATTRIBUTE_NAMES_MAX, AttributeFinding, AttributeReport, AttributeReports, accepting_command,
 };
 pub use self::change::{ServiceAction, ServiceChange, ServiceRefusal, TurnReport};
+pub use self::maintenance::{MAINTENANCE_MAX, Maintenance, MaintenanceStep, Maintenances};
 pub use self::parts::{
     Ailment, HostCondition, ListedService, NOTICE_BYTES_MAX, Notice, ServiceDetails, ServiceParts,
     TurnDetails,
@@ -64,9 +66,14 @@ pub struct ServiceEntry<'a> {
     pub wall_ms: u64,
 }
 
-/// The services of a folder, the oldest first. The state row has their details apart from the records.
+/// The services of a folder, the oldest first. The state row has their details and their maintenance apart from the
+/// records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Services(Vec<ServiceRecord>, #[serde(skip)] BTreeMap<RelPath, ServiceDetails>);
+pub struct Services(
+    Vec<ServiceRecord>,
+    #[serde(skip)] BTreeMap<RelPath, ServiceDetails>,
+    #[serde(skip)] Maintenances,
+);
 
 impl Services {
     /// The details of the services that have any, by directory.
@@ -78,6 +85,17 @@ impl Services {
     /// Completes records that were decoded.
     pub fn set_details(&mut self, details: BTreeMap<RelPath, ServiceDetails>) {
         self.1 = details;
+    }
+
+    /// The maintenance of the services that are in one.
+    #[must_use]
+    pub fn maintenances(&self) -> &Maintenances {
+        &self.2
+    }
+
+    /// Completes records that were decoded.
+    pub fn set_maintenances(&mut self, all: Maintenances) {
+        self.2 = all;
     }
 
     /// The reports on attributes of the services that have any, by directory.
@@ -136,7 +154,12 @@ impl Services {
     #[must_use]
     pub fn listed(&self) -> Vec<ListedService> {
         let details = |it: &ServiceRecord| self.1.get(&it.directory).cloned().unwrap_or_default();
-        self.0.iter().map(|it| ListedService { record: it.clone(), details: details(it) }).collect()
+        let listed = |it: &ServiceRecord| ListedService {
+            record: it.clone(),
+            details: details(it),
+            maintenance: self.2.of(it),
+        };
+        self.0.iter().map(listed).collect()
     }
 
     /// All records.
@@ -174,8 +197,8 @@ impl Services {
     #[must_use]
     pub fn fits(&self) -> bool {
         // No details and no reports must take no room, or this would differ from former versions. Each count is one byte.
-        postcard::to_allocvec(&(self, &self.1, self.attributes()))
-            .is_ok_and(|it| it.len() <= SERVICES_BYTES_MAX + 2)
+        postcard::to_allocvec(&(self, &self.1, self.attributes(), &self.2))
+            .is_ok_and(|it| it.len() <= SERVICES_BYTES_MAX + 3)
     }
 
     /// Takes up changed rules: a claim begins a turn, and a service ends with its rule.
@@ -286,6 +309,9 @@ impl Services {
         if action.level() == Level::DEFAULTS {
             self.change_details(change, entry.node)?;
         }
+        if let ServiceAction::Maintain(step) = action {
+            self.change_maintenance(directory, *step, entry)?;
+        }
         if let (ServiceAction::Start, Some(details)) = (action, self.1.get_mut(directory)) {
             details.attributes.dropped = None;
         }
@@ -311,8 +337,22 @@ impl Services {
         grown.fits().then(|| *self = grown).ok_or(ServiceRefusal::TooMany)
     }
 
+    /// The same for its maintenance.
+    fn change_maintenance(
+        &mut self,
+        directory: &RelPath,
+        step: MaintenanceStep,
+        entry: ServiceEntry<'_>,
+    ) -> Result<(), ServiceRefusal> {
+        let record = self.at(directory).ok_or(ServiceRefusal::NoSuchService)?;
+        let mut grown = self.clone();
+        grown.2.apply(step, record, entry.index, entry.wall_ms)?;
+        grown.fits().then(|| *self = grown).ok_or(ServiceRefusal::TooMany)
+    }
+
     fn drop_outdated(&mut self) {
-        let Self(records, details) = self;
+        let Self(records, details, maintenances) = self;
+        maintenances.follow(records);
         records.retain(|it| it.order != ServiceOrder::Removed || !it.hosts.is_empty());
         details.retain(|directory, details| {
             let is_it = |it: &&ServiceRecord| {

@@ -74,7 +74,8 @@ pub(super) fn sighting(
     let events = takeovers.chain(moves).map(|it| (it, Urgency::Event));
     seen.facts = problems.chain(events).map(|(it, urgency)| (it.hash(), urgency)).collect();
     seen.is_complete = report.is_live && summary.verdict != NoticedVerdict::NoQuorum;
-    seen.awaits_takeover = seen.is_complete && report.writers.iter().any(awaits_takeover);
+    seen.awaits_takeover =
+        seen.is_complete && report.writers.iter().any(|it| awaits_takeover(it, view));
     seen.other_hosts =
         others(report).filter(|it| may_have(it, name)).map(|it| it.node_id.clone()).collect();
     seen
@@ -108,10 +109,15 @@ fn may_have(node: &NodeReport, hook: &str) -> bool {
     node.vitals.as_ref().is_none_or(|it| it.hooks.iter().any(|it| it.name == hook))
 }
 
-fn awaits_takeover(status: &WriterStatus) -> bool {
+fn awaits_takeover(status: &WriterStatus, view: &ClusterView) -> bool {
+    let mut listed = view.services.iter().filter(|it| {
+        status.service.as_ref().is_some_and(|own| own.directory == it.record.directory)
+    });
     match status.state {
         Some(ServiceState::Down) => !status.standbys.is_empty(),
-        state => matches!(state, Some(ServiceState::Starting | ServiceState::Moving)),
+        // That is also the state of a service that is down for maintenance.
+        Some(ServiceState::Starting) => listed.all(|it| it.maintenance.is_none()),
+        state => state == Some(ServiceState::Moving),
     }
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use pickbox_admin::StatusReport;
 use pickbox_admin::advice::Adviser;
+use pickbox_admin::service_briefs::{Availability, ServiceBrief};
 use pickbox_admin::service_words::{takeover_headline, takeover_words};
 use pickbox_host::installed::mark::adviser_of;
 use pickbox_host::text::output::harmless;
@@ -19,6 +20,8 @@ use crate::launcher::{CommandEnd, HookLauncher};
 
 /// Most problems in a variable, whose size the kernel limits.
 const NAMED_MAX: usize = 100;
+/// Most services that a subject names.
+const SUBJECT_SERVICES_MAX: usize = 3;
 
 /// An alert that the command has not accepted yet.
 #[derive(Debug)]
@@ -44,11 +47,12 @@ impl Message {
         let place = format!("{} on {node}", folder.unwrap_or("".as_ref()).display());
         let mut subject = vec![summary.subject(earlier, &place)];
         let mut lines = vec![time_text::local(wall_ms()), status.trim_end().to_owned()];
-        // This matters most to the reader, so it comes first in the subject and in the text.
-        if let Some(headline) = report.as_ref().ok().and_then(StatusReport::outage_headline) {
-            lines.insert(0, format!("{headline}. {node} cannot tell: check it from outside."));
-            subject.insert(0, headline);
-        }
+        // The services matter most to the reader, so they come first in the subject and in the text.
+        let services =
+            report.as_ref().map(|it| ServiceBrief::all(it, &view.services)).unwrap_or_default();
+        let outage = report.as_ref().ok().and_then(StatusReport::outage_headline);
+        subject.splice(..0, outage.or_else(|| services_headline(&services)));
+        lines.splice(..0, service_lines(&services, node));
         let new: Vec<_> = summary.problems_since(earlier).collect();
         if let Some(report) = report.as_ref().ok().filter(|it| it.reasons.len() > new.len()) {
             let listed = report.reasons.iter().filter(|problem| new.contains(&&problem.id()));
@@ -104,6 +108,36 @@ impl Message {
             }
         }
     }
+}
+
+/// The services in a few words, if there are any. Of many, only those are named that are not up.
+fn services_headline(services: &[ServiceBrief]) -> Option<String> {
+    let (up, others): (Vec<_>, Vec<_>) =
+        services.iter().partition(|it| it.availability == Availability::Up);
+    let named = |all: &[&ServiceBrief]| {
+        let headlines: Vec<_> = all.iter().map(|it| it.headline()).collect();
+        format!("Service {}", headlines.join(", "))
+    };
+    Some(match (services.len(), others.len()) {
+        (0, _) => return None,
+        (..=SUBJECT_SERVICES_MAX, _) => named(&[others, up].concat()),
+        (all, 0) => format!("All {all} services are up"),
+        (_, ..=SUBJECT_SERVICES_MAX) => named(&others),
+        (all, not_up) => format!("{not_up} of {all} services are not known to be up"),
+    })
+}
+
+/// The paragraph with a line for each service, as the host `node` sees them.
+fn service_lines(services: &[ServiceBrief], node: &str) -> Vec<String> {
+    let line = |service: &ServiceBrief| match service.availability {
+        Availability::Unknown => format!(
+            "{} {node} cannot tell: check it from outside.",
+            service.sentence(time_text::local)
+        ),
+        _ => service.sentence(time_text::local),
+    };
+    let gap = (!services.is_empty()).then(String::new);
+    services.iter().map(line).chain(gap).collect()
 }
 
 /// The name of this host, until its daemon has told its own.

@@ -208,3 +208,34 @@ fn an_alert_without_a_majority_says_first_that_the_service_may_be_down() {
         assert!(alert.lines.concat().contains("Only if you have made sure"), "{alert:?}");
     }
 }
+
+#[test]
+fn an_alert_begins_with_the_services_and_its_subject_names_first_those_that_are_not_up() {
+    let alert = |states: &[&str]| {
+        let service = |(number, state): (usize, &&str)| {
+            let service = json!({
+                "directory": format!("s{number}"), "writer": "web2", "is_service": true,
+                "is_running": *state != "down", "state": state,
+            });
+            serde_json::from_value(service).unwrap()
+        };
+        let writers = states.iter().enumerate().map(service).collect();
+        let report = StatusReport { writers, ..report(Vec::new()) };
+        let view = ClusterView { report: Ok(report), services: Vec::new() };
+        message(&view, &StatusSummary::default(), &StatusSummary::default())
+    };
+    for (states, beginning) in [
+        (&[][..], ""),
+        (&["running"], "Service s0 is up on web2; "),
+        (&["running", "down"], "Service s1 is down, s0 is up on web2; "),
+        (&["running"; 4], "All 4 services are up; "),
+        (&["running", "running", "failing", "running"], "Service s2 is failing on web2; "),
+        (&["down"; 4], "4 of 4 services are not known to be up; "),
+    ] {
+        assert_eq!(alert(states).subject, format!("{beginning}Pickbox /srv on web1: OK"));
+    }
+    assert_eq!(
+        alert(&["running", "down"]).lines[..3],
+        ["Service s0 is up on web2.", "Service s1 is down; it was last on web2.", ""]
+    );
+}

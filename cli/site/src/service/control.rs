@@ -334,7 +334,7 @@ impl FoundService {
         }
     }
 
-    fn failure(&self, what: &str) -> CliError {
+    pub(super) fn failure(&self, what: &str) -> CliError {
         CliError::Cluster(format!("{} {what}.", shell_word(self.record.label())))
     }
 }

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::doubt::UnknownService;
 use pickbox_admin::service_words::{
-    addresses_words, cut_words, lag_words, state_word, turn_words, unknown_words,
+    MAINTENANCE_WORD, addresses_words, cut_words, lag_words, state_word, turn_words, unknown_words,
 };
 use pickbox_admin::status::Role;
 use pickbox_client::services::fetch_listed;
@@ -18,6 +18,7 @@ use pickbox_host::text::subject::advised;
 use pickbox_host::text::time_text;
 use pickbox_store::problem_kind::ProblemKind;
 use pickbox_store::requests::Freshness;
+use pickbox_store::services::Maintenance;
 use pickbox_store::writers::WriterStatus;
 use serde::Serialize;
 
@@ -42,6 +43,8 @@ struct Listed {
     /// Those of its writer.
     addresses: BTreeSet<IpAddr>,
     has_check: bool,
+    /// Its maintenance, if the writer has confirmed one and its state is known.
+    maintenance: Option<Maintenance>,
 }
 
 pub(super) fn run(shared: &SharedFlags) -> Result<(), CliError> {
@@ -89,6 +92,9 @@ fn services_of(session: &Session, shared: &SharedFlags) -> Result<Vec<Listed>, C
     let listed = |status: &WriterStatus| {
         let own = services.iter().find(|it| it.record.directory.to_string() == status.directory);
         let condition = own.map(|it| it.details.condition_on(&status.writer)).unwrap_or_default();
+        let unknown = report.unknown(status);
+        let maintenance = own.and_then(|it| it.maintenance);
+        let maintenance = maintenance.filter(|it| it.until_ms.is_some() && unknown.is_none());
         let problems = report.reasons.iter().filter(|it| {
             it.directory.as_ref() == Some(&status.directory) || it.kind == ProblemKind::NoQuorum
         });
@@ -96,11 +102,16 @@ fn services_of(session: &Session, shared: &SharedFlags) -> Result<Vec<Listed>, C
             name: status.label(),
             folder: session.folder_name(),
             status: status.clone(),
-            state_word: state_word(&report, status),
-            unknown: report.unknown(status),
+            state_word: if maintenance.is_some() {
+                MAINTENANCE_WORD
+            } else {
+                state_word(&report, status)
+            },
+            unknown,
             problems: problems.map(ToString::to_string).collect(),
             addresses: condition.addresses,
             has_check: condition.has_check,
+            maintenance,
         }
     };
     Ok(report.writers.iter().filter(|it| it.is_service).map(listed).collect())
@@ -139,6 +150,11 @@ fn for_people(all: &[Listed]) -> String {
     {
         let verb = if unknown.is_some() { " was last at " } else { " is at " };
         text.extend([name, verb, &addresses_words(addresses), "\n"]);
+    }
+    for Listed { name, maintenance, .. } in all {
+        if let Some(until_ms) = maintenance.and_then(|it| it.until_ms) {
+            text.extend([name, " is in maintenance until ", &time_text::local(until_ms), "\n"]);
+        }
     }
     if turns.len() > 1 {
         text.extend(["\n", &table(&turns)]);

@@ -6,6 +6,7 @@ mod dependents;
 mod list;
 mod local;
 mod lookup;
+mod maintain;
 mod own_job;
 mod remove;
 mod withdraw;
@@ -36,6 +37,7 @@ enum ServiceCommand {
     Move(control::MoveService),
     Stop(control::StopService),
     Start(control::StartService),
+    Maintain(maintain::MaintainService),
     Remove(remove::RemoveService),
     Withdraw(withdraw::WithdrawServices),
 }
@@ -51,6 +53,7 @@ pub fn run(arguments: &ServiceArguments, shared: &SharedFlags) -> Result<Exit, C
         ServiceCommand::Move(it) => it.run(shared),
         ServiceCommand::Stop(it) => it.run(shared),
         ServiceCommand::Start(it) => it.run(shared),
+        ServiceCommand::Maintain(it) => it.run(shared),
         ServiceCommand::Remove(it) => it.run(shared),
         ServiceCommand::Withdraw(it) => it.run(shared),
     }?;

@@ -61,6 +61,12 @@ impl Care {
         self.checks.restart(origin, is_for_check.then_some(now).or(self.checks.restarted_at));
     }
 
+    /// The service is in maintenance. That excuses its check, but no defect of this host.
+    pub(super) fn excuse(&mut self, now: Time) {
+        self.checks.excuse(now);
+        self.checks.restarted_at = None;
+    }
+
     pub(super) fn note_failed_move(&mut self, now: Time) {
         self.retry_at = now + RETRY;
     }
@@ -72,7 +78,11 @@ impl Care {
             (false, true) => Finding::Answers,
             (false, false) => Finding::Starting,
         };
-        let is_up = finding == Finding::Answers || self.checks.has_answered;
+        let is_up = match finding {
+            Finding::Answers => true,
+            Finding::Excused => false,
+            _ => self.checks.has_answered,
+        };
         let refuge = refuge(assignment, readings);
         // A restart would not help against a defect, and the check may fail only because of it.
         let assessment = match &health.defect {
@@ -114,7 +124,9 @@ impl Care {
         let may_restart = self.checks.has_answered || self.checks.restarted_at.is_none();
         let (outlook, remedy) = match (finding, refuge) {
             (Finding::Starting, _) if !may_restart => ("The service is starting again", None),
-            (Finding::Starting | Finding::Answers, _) => return Assessment::default(),
+            (Finding::Starting | Finding::Answers | Finding::Excused, _) => {
+                return Assessment::default();
+            }
             (Finding::SlowStart, _) => {
                 ("It has not passed since the start, so the service may be recovering", None)
             }
@@ -173,7 +185,7 @@ mod tests {
             stop_timeout: ttl,
             setup,
         };
-        readings.progress = Progress { has_started: true, crashes: 0 };
+        readings.progress = Progress { has_started: true, ..Progress::default() };
         (0..1_000).find_map(|second| {
             readings.now = Time::from_secs(second);
             readings.health.check =

@@ -66,6 +66,8 @@ pub(super) enum Finding {
     Answers,
     /// It has not answered yet, and may be recovering.
     SlowStart,
+    /// It did not answer during maintenance, and has not been checked since.
+    Excused,
     /// It no longer answers.
     Fails,
     /// That has lasted.
@@ -85,6 +87,8 @@ pub(super) struct Checks {
     pub(super) has_answered: bool,
     /// When the first of the checks began that have failed since.
     failing_since: Option<Time>,
+    /// The last moment of maintenance. The times that a failure and a start may take count from there.
+    excused_until: Option<Time>,
     /// When it was last restarted because of its check.
     pub(super) restarted_at: Option<Time>,
 }
@@ -99,14 +103,21 @@ impl Checks {
         *self = Self { restarted_at, ..Self::new(origin) };
     }
 
+    /// The service is in maintenance, so no check that has begun by now counts against it.
+    pub(super) fn excuse(&mut self, now: Time) {
+        self.excused_until = Some(now);
+        self.failing_since = None;
+    }
+
     pub(super) fn judge(&mut self, now: Time, progress: Progress, health: &Health) -> Finding {
-        let Self { restarted_at, .. } = *self;
+        let Self { restarted_at, excused_until, .. } = *self;
         if progress.crashes != self.crashes {
             *self = Self { crashes: progress.crashes, restarted_at, ..Self::new(Origin::Crash) };
         } else if !progress.has_started && self.has_answered {
             // Somebody restarts a unit.
             *self = Self { crashes: self.crashes, restarted_at, ..Self::default() };
         }
+        self.excused_until = excused_until;
         if !progress.has_started {
             self.started_at = None;
             return Finding::Starting;
@@ -119,8 +130,12 @@ impl Checks {
             (self.has_answered, self.failing_since) = (true, None);
             return Finding::Answers;
         }
+        if excused_until.is_some_and(|until| check.began <= until) {
+            return Finding::Excused;
+        }
         if !self.has_answered {
-            return self.judge_start(started_at, check.began, health.worked_at);
+            let counted_from = started_at.max(excused_until.unwrap_or_default());
+            return self.judge_start(counted_from, check.began, health.worked_at);
         }
         let since = *self.failing_since.get_or_insert(check.began);
         match restarted_at {
@@ -152,7 +167,7 @@ mod tests {
     use super::*;
     use crate::machine::CheckResult;
 
-    const STARTED: Progress = Progress { has_started: true, crashes: 0 };
+    const STARTED: Progress = Progress { has_started: true, crashes: 0, is_in_maintenance: false };
 
     fn look(checks: &mut Checks, second: u64, passes: bool, worked_s: u64) -> Finding {
         let now = Time::from_secs(second);
@@ -202,6 +217,27 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn the_time_of_a_failure_counts_from_the_end_of_maintenance(
+            has_answered: bool,
+            begin_s in 1..20_u64,
+            length_s in 1..1_000_u64,
+        ) {
+            let mut checks = Checks::default();
+            for second in 0..begin_s {
+                look(&mut checks, second, has_answered && second == 0, 0);
+            }
+            let end_s = begin_s + length_s;
+            for second in begin_s..=end_s {
+                checks.excuse(Time::from_secs(second));
+                prop_assert_eq!(look(&mut checks, second, false, 0), Finding::Excused);
+            }
+            let acted_s = (end_s + 1..4_000).find(|&second| {
+                matches!(look(&mut checks, second, false, 0), Finding::NeedsRestart | Finding::NeedsOtherHost)
+            });
+            prop_assert_eq!(acted_s, Some(end_s + if has_answered { 21 } else { 180 }));
+        }
+
         #[test]
         fn a_start_is_given_up_only_when_it_has_been_idle_for_its_time(origin in origin(), works_s in 0..3_000_u64) {
             let mut checks = Checks::new(origin);

@@ -3,13 +3,15 @@
 //! A driver performs one [`Action`] at a time, and passes its [`Event`] and fresh [`Readings`] to [`Supervisor::step`].
 //! The supervisor is first a standby (`standby.rs`), and then has a turn as the writer (`turn.rs`). It stands by again
 //! after a turn that the admin has ended with `pickbox service`, and exits after any other. During a turn,
-//! `care.rs` decides when a service that cannot do its job is restarted or handed over.
+//! `care.rs` decides when a service that cannot do its job is restarted or handed over, unless it is in
+//! maintenance (`maintenance.rs`).
 //!
 //! The lock decides who runs the service, and the rule `writer` whose changes count. The rule outlives the lock. So a host
 //! that crashed keeps its unsent changes unless another one has taken over, and then they never go live.
 
 mod care;
 mod checks;
+mod maintenance;
 mod precedence;
 mod protocol;
 mod reports;

@@ -9,7 +9,7 @@ use pickbox_admin::files::client::PartialFlush;
 use pickbox_host::exit::CliError;
 use pickbox_store::files::Index;
 use pickbox_store::services::{
-    HostTrouble, MoveFailure, ServiceAction, ServiceDetails, ServiceRecord, TurnReport,
+    HostTrouble, Maintenance, MoveFailure, ServiceAction, ServiceDetails, ServiceRecord, TurnReport,
 };
 
 /// The time since a moment that the driver chooses, on a monotonic clock.
@@ -32,6 +32,8 @@ pub struct Readings {
     pub record: Option<ServiceRecord>,
     /// Its details, likewise. `None` while the cluster's level has none.
     pub details: Option<ServiceDetails>,
+    /// Its maintenance, likewise.
+    pub maintenance: Option<Maintenance>,
     /// Whether the service and this host can do their job.
     pub health: Health,
     /// What the service has done since [`Action::StartService`].
@@ -47,6 +49,8 @@ pub struct Progress {
     pub has_started: bool,
     /// How often it has failed, if its manager restarts it.
     pub crashes: u32,
+    /// Whether [`Effect::SetMaintenance`] is in force, so that a part that stops does not end the service.
+    pub is_in_maintenance: bool,
 }
 
 /// What the driver observes of the service and of its host.
@@ -179,6 +183,8 @@ pub enum Effect {
     Report(ServiceAction),
     /// Ask the service to stop, as SIGTERM to the supervisor does.
     StopService,
+    /// Begin or end the time in which parts of the service may be stopped. [`Progress`] shows when that is in force.
+    SetMaintenance(bool),
     /// Flush the directory of a running service by this time, in the background, and give the other hosts time to catch up.
     SendAhead(Time),
     /// Flush the directory by this time, in the background.

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use pickbox_store::files::Index;
 use pickbox_store::services::{
-    Ailment, HostCondition, HostTrouble, MoveFailure, ServiceAction, ServiceOrder, ServiceRecord,
-    TurnPhase, TurnReport,
+    Ailment, HostCondition, HostTrouble, MaintenanceStep, MoveFailure, ServiceAction, ServiceOrder,
+    ServiceRecord, TurnPhase, TurnReport,
 };
 
 use super::care::{Assessment, Remedy};
@@ -44,10 +44,17 @@ impl Reports {
     }
 
     /// Reports what the record lacks.
-    pub(super) fn update(&mut self, crashes: u32, state: &Assessment, context: &mut Context<'_>) {
+    pub(super) fn update(
+        &mut self,
+        crashes: u32,
+        state: &Assessment,
+        maintenance: Option<MaintenanceStep>,
+        context: &mut Context<'_>,
+    ) {
         let Some(record) = &context.readings.record else { return };
         let Some(lock) = &context.readings.lock else { return };
-        let news = self.news(record, lock.token, Progress { has_started: state.is_up, crashes });
+        let progress = Progress { has_started: state.is_up, crashes, ..context.readings.progress };
+        let news = self.news(record, lock.token, progress);
         let mut due: Vec<_> =
             news.into_iter().map(|it| ServiceAction::Report(lock.token, it)).collect();
         let stand =
@@ -59,6 +66,7 @@ impl Reports {
         });
         if record.running().is_some_and(|it| it.token == lock.token) {
             due.extend(condition_news(state.ailment.clone(), context));
+            due.extend(maintenance.map(ServiceAction::Maintain));
             if let (Some(Remedy::HandOver(to)), ServiceOrder::Run) = (&state.remedy, &record.order)
             {
                 due.push(ServiceAction::Move(to.clone()));

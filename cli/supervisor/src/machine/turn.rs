@@ -10,6 +10,7 @@ use pickbox_store::services::{MoveFailure, ServiceOrder, TurnEnd, TurnReport};
 
 use super::care::{Assessment, Care, Remedy};
 use super::checks::Origin;
+use super::maintenance::MaintenanceTimer;
 use super::reports::Reports;
 use super::standby::Standby;
 use super::{
@@ -40,6 +41,7 @@ pub(super) struct Turn {
     stage: Stage,
     reports: Reports,
     care: Care,
+    maintenance: MaintenanceTimer,
     /// The latest one. It stays while the service stops.
     assessment: Assessment,
     /// The failures that the manager of the service does not count: those before its last start, and failed checks.
@@ -162,7 +164,7 @@ impl Turn {
     ) -> Transition {
         let readings = context.readings;
         let is_for_check = self.reason(readings) == Some(Reason::Check);
-        let Self { reports, mut care, former_crashes, .. } = self;
+        let Self { reports, mut care, maintenance, former_crashes, .. } = self;
         let is_clean = end.as_ref().is_ok_and(|it| it.success() || is_by_stop_signal(*it));
         care.restart(
             if is_clean { Origin::Clean } else { Origin::Unknown },
@@ -170,7 +172,7 @@ impl Turn {
             readings.now,
         );
         let former_crashes = former_crashes.saturating_add(readings.progress.crashes);
-        let again = Self { reports, care, former_crashes, ..Self::default() };
+        let again = Self { reports, care, maintenance, former_crashes, ..Self::default() };
         again.enter(Stage::StartingGuard, Action::StartGuard)
     }
 
@@ -185,6 +187,9 @@ impl Turn {
             }
             Some(_) => self.assessment.remedy = None,
             None => {
+                if self.maintenance.follow(context) {
+                    self.care.excuse(now);
+                }
                 self.assessment = self.care.assess(context.assignment, context.readings);
                 self.consider_stop(context);
             }
@@ -195,7 +200,9 @@ impl Turn {
 
     fn report(&mut self, context: &mut Context<'_>) {
         let crashes = self.former_crashes.saturating_add(context.readings.progress.crashes);
-        self.reports.update(crashes, &self.assessment, context);
+        // A service that is being stopped cannot be promised to stay.
+        let maintenance = self.maintenance.news(context.readings).filter(|_| self.stop.is_none());
+        self.reports.update(crashes, &self.assessment, maintenance, context);
     }
 
     fn count_failed_start(&mut self) {

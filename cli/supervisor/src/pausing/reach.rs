@@ -133,7 +133,7 @@ impl Reach {
         if extent.has_containers && !self.has_found_container && extent.containers.is_empty() {
             return Err(Obstacle::NoContainer);
         }
-        if run.extent.is_some() && processes.is_empty() {
+        if run.extent.is_some() && processes.is_empty() && !run.is_in_maintenance {
             return Err(Obstacle::NoProcess);
         }
         if let Some(process) =

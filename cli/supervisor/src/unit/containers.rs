@@ -30,6 +30,8 @@ struct Watched {
 #[derive(Debug, Default)]
 pub(super) struct Containers {
     watched: Vec<Watched>,
+    /// Those that have ended during maintenance, and have not been started again.
+    stopped: Vec<Watched>,
     /// How often an engine has started one again.
     pub(super) restarts: u32,
 }
@@ -50,6 +52,35 @@ impl Containers {
     /// Forgets those that have ended, as they do during a start or a reload.
     pub(super) fn forget_ended(&mut self) {
         self.watched.retain(|it| it.first.id().is_alive());
+        // A unit may create others in their place.
+        self.stopped.retain(|it| it.is_named);
+    }
+
+    /// Whether one has ended during maintenance, and has not been started again.
+    pub(super) fn has_stopped_one(&self) -> bool {
+        !self.stopped.is_empty()
+    }
+
+    /// Sets aside those that have ended, and watches those again that the admin has started or re-created.
+    pub(super) fn follow_maintenance(&mut self, host: &Host<'_>) {
+        self.stopped.extend(self.watched.extract_if(.., |it| !it.first.id().is_alive()));
+        self.stopped.retain(|former| {
+            let container =
+                former.container.as_ref().and_then(|it| Container::named(host, it.name()));
+            let running = container.as_ref().filter(|it| it.state.running);
+            let Some(first) = running.and_then(|it| ProcessStat::of(it.state.pid)) else {
+                return true;
+            };
+            self.watched.retain(|it| it.first.id() != first.id());
+            self.watched.push(Watched { first, container, is_named: former.is_named });
+            false
+        });
+    }
+
+    /// Maintenance is over, so [`Self::death`] judges those that are still stopped.
+    pub(super) fn expect_all(&mut self, host: &Host<'_>) {
+        self.follow_maintenance(host);
+        self.watched.append(&mut self.stopped);
     }
 
     /// Adds a container that the admin has named. Returns whether it runs.

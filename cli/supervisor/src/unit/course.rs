@@ -48,6 +48,11 @@ impl Course {
         Self { restarts: state.restarts(), ..Self::default() }
     }
 
+    /// The automatic restarts up to this reading do not count as crashes.
+    pub(super) fn excuse_restarts(&mut self, state: &UnitState) {
+        self.restarts = state.restarts();
+    }
+
     pub(super) fn note(&mut self, state: &UnitState, now: Time) {
         let new = state.restarts().saturating_sub(self.restarts);
         self.restarts = state.restarts();
@@ -61,6 +66,7 @@ impl Course {
         self.progress = Progress {
             has_started: state.is_active(),
             crashes: self.progress.crashes.saturating_add(new),
+            ..Progress::default()
         };
     }
 
@@ -163,7 +169,7 @@ mod tests {
                 times.push(now);
                 if is_wait_seen {
                     course.note(&state(WAITING, count), now);
-                    prop_assert_eq!(course.progress, Progress { has_started: false, crashes: number });
+                    prop_assert_eq!(course.progress, Progress { has_started: false, crashes: number, ..Progress::default() });
                 }
                 count += 1;
                 course.note(&state(&format!("{WAITING}\nJob=7"), count), now);
@@ -172,7 +178,7 @@ mod tests {
                     count = 0;
                     course.note(&state(RUNNING, count), now);
                 }
-                prop_assert_eq!(course.progress, Progress { has_started: true, crashes: number });
+                prop_assert_eq!(course.progress, Progress { has_started: true, crashes: number, ..Progress::default() });
                 prop_assert!(course.failure == Some(7));
                 let third_last = times.iter().rev().nth(2);
                 prop_assert_eq!(course.keeps_failing(), third_last.is_some_and(|at| now < *at + PERIOD));

@@ -4,7 +4,7 @@
 //! So the supervisor treats them like any command, and never waits for systemd while it keeps the deadline of a lock.
 
 use std::ffi::OsString;
-use std::io::{self, PipeReader, Read};
+use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitCode};
@@ -21,9 +21,8 @@ use super::members::{Member, Members, Role};
 use super::roster::Roster;
 use super::state::{PAUSE_MAX, PAUSE_MIN, UnitState, stop_within};
 use super::watch::Watch;
-use super::{gate, stamps};
+use super::{gate, link, stamps};
 use crate::engines::Container;
-use crate::machine::Progress;
 use crate::processes::ProcessStat;
 use crate::signals::SignalInbox;
 use crate::stop_order::is_being_stopped;
@@ -53,41 +52,12 @@ pub struct UnitRunner {
     pub(super) roster_path: Option<PathBuf>,
 }
 
-/// The supervisor's end of the runner's output.
-#[derive(Debug)]
-pub(super) struct ProgressFeed {
-    pipe: PipeReader,
-    latest: Progress,
-}
-
-impl ProgressFeed {
-    /// It does not wait.
-    pub(super) fn latest(&mut self) -> Progress {
-        let mut record = [0; 5];
-        while self.pipe.read_exact(&mut record).is_ok() {
-            let [has_started, crashes @ ..] = record;
-            self.latest =
-                Progress { has_started: has_started == 1, crashes: u32::from_ne_bytes(crashes) };
-        }
-        self.latest
-    }
-
-    /// So short a write to a pipe is atomic.
-    fn send(progress: Progress) {
-        let record =
-            [&[progress.has_started.into()], progress.crashes.to_ne_bytes().as_slice()].concat();
-        let _ = rustix::io::write(io::stdout(), &record);
-    }
-}
-
 impl UnitRunner {
     /// What starts the runner.
-    pub(super) fn command(&self) -> io::Result<(Command, ProgressFeed)> {
-        let (pipe, output) = io::pipe()?;
-        rustix::io::ioctl_fionbio(&pipe, true)?;
+    pub(super) fn command(&self) -> io::Result<Command> {
         let mut command = Command::new("/proc/self/exe");
-        command.arg0(NAME).args([ARGUMENT, &serde_json::to_string(self)?]).stdout(output);
-        Ok((command, ProgressFeed { pipe, latest: Progress::default() }))
+        command.arg0(NAME).args([ARGUMENT, &serde_json::to_string(self)?]);
+        Ok(command)
     }
 
     /// The runner that this process was started as, if it was.
@@ -168,7 +138,7 @@ impl UnitRunner {
             {
                 written = watch.roster.clone();
             }
-            ProgressFeed::send(watch.progress);
+            link::send_progress(watch.progress);
             if let Some(end) = end {
                 say(format_args!("pickbox: {}.", end.why.trim_end_matches('.')));
                 return Some(end.code);
@@ -231,11 +201,15 @@ fn code_of_stop(host: &Host<'_>, members: &Members) -> u8 {
     KILLED
 }
 
-/// Waits for `pause`, a signal, or the end of a process.
-fn rest(pause: Duration, watch: &Watch<'_>, signals: &mut SignalInbox) {
+/// Waits for `pause`, a signal, the end of a process, or an order of the supervisor.
+fn rest(pause: Duration, watch: &mut Watch<'_>, signals: &mut SignalInbox) {
     let until = clock::now() + pause;
     loop {
         signals.receive(PAUSE_MIN);
+        if let Some(is_on) = link::receive_maintenance() {
+            watch.set_maintenance(is_on);
+            return;
+        }
         if signals.has_seen_fatal() || watch.is_outdated() || clock::now() >= until {
             return;
         }

@@ -53,6 +53,8 @@ pub(super) struct Watch<'a> {
     witnesses: BTreeMap<String, ProcessId>,
     containers: Containers,
     start: Option<Start>,
+    /// Whether the admin may stop parts. Their end then only keeps the service from counting as started.
+    is_in_maintenance: bool,
     origin: Instant,
     read_at: Time,
 }
@@ -81,6 +83,7 @@ impl<'a> Watch<'a> {
             witnesses: BTreeMap::new(),
             containers: Containers::default(),
             start: Some(Start { began: Time::ZERO, done: None }),
+            is_in_maintenance: false,
             origin: clock::now(),
             read_at: Time::ZERO,
         }
@@ -91,6 +94,14 @@ impl<'a> Watch<'a> {
         self.roster.cgroups = members.cgroups(Member::is_stopped);
         self.roster.guests = members.cgroups(|it| it.role == Role::Guest);
         self.members = members;
+    }
+
+    /// Begins or ends maintenance. A part that is still stopped at its end counts as having ended then.
+    pub(super) fn set_maintenance(&mut self, is_on: bool) {
+        self.is_in_maintenance = is_on;
+        if !is_on {
+            self.containers.expect_all(self.host);
+        }
     }
 
     /// Whether a process has ended since the reading.
@@ -107,8 +118,11 @@ impl<'a> Watch<'a> {
 
     /// Reads the units. `started` is whether `systemctl start` has succeeded, once it has ended.
     pub(super) fn look(&mut self, started: Option<bool>) -> Result<Option<End>, CliError> {
+        if self.is_in_maintenance {
+            self.containers.follow_maintenance(self.host);
+        }
         // Processes are looked at first. If a stop has ended one, the reading then shows that stop.
-        let has_lost_container = self.containers.has_lost_one();
+        let has_lost_container = !self.is_in_maintenance && self.containers.has_lost_one();
         let empty = self.empty_units();
         let watched: Vec<_> =
             self.members.all.iter().filter(|it| it.is_watched()).cloned().collect();
@@ -132,6 +146,9 @@ impl<'a> Watch<'a> {
         for (member, state) in watched.iter().zip(&states) {
             let (unit, manner) = (&member.unit, member.definition.manner());
             let course = self.courses.entry(unit.clone()).or_insert_with(|| Course::after(state));
+            if self.is_in_maintenance {
+                course.excuse_restarts(state);
+            }
             course.note(state, now);
             let is_named = member.role == Role::Named;
             let duty = Duty { manner, is_named, is_needed: member.is_needed, is_alone };
@@ -154,21 +171,25 @@ impl<'a> Watch<'a> {
             };
             end.get_or_insert(End { why: format!("{unit} {why}"), code });
         }
-        if end.is_none() {
-            end = self.follow_containers((is_steady, is_quiet), has_lost_container, now).err();
+        if end.is_none() || self.is_in_maintenance {
+            let of_containers =
+                self.follow_containers((is_steady, is_quiet), has_lost_container, now);
+            end = end.or(of_containers.err());
         }
+        let is_whole = end.is_none() && !self.containers.has_stopped_one();
         let runs = watched.is_empty() || states.iter().any(UnitState::is_active);
-        if is_quiet && end.is_none() {
+        if is_quiet && is_whole {
             self.roster.companions = active;
         }
         let crashes = self.courses.values().map(|it| it.progress.crashes);
         self.progress = Progress {
-            has_started: runs && end.is_none() && (is_steady || self.is_reloading(&states)),
+            has_started: runs && is_whole && (is_steady || self.is_reloading(&states)),
             crashes: crashes.fold(self.containers.restarts, u32::saturating_add),
+            is_in_maintenance: self.is_in_maintenance,
         };
         self.roster.containers = self.containers.first_processes();
         (self.states, self.read_at) = (states, now);
-        Ok(end)
+        Ok(end.filter(|_| !self.is_in_maintenance))
     }
 
     fn is_reloading(&self, states: &[UnitState]) -> bool {
@@ -211,7 +232,8 @@ impl<'a> Watch<'a> {
             return Err(End { why: format!("the container {name} has ended"), code });
         }
         let Some(Start { began, done }) = self.start else { return Ok(()) };
-        if is_steady && done.is_none() {
+        // The admin starts a container that was stopped for maintenance.
+        if is_steady && done.is_none() && !self.containers.has_stopped_one() {
             self.start_named_containers()?;
         }
         let had_none = self.containers.is_empty();

@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::{
-    AttributeFinding, HostCondition, HostTrouble, MoveFailure, Notice, ServiceParts, TurnEnd,
+    AttributeFinding, HostCondition, HostTrouble, MaintenanceStep, MoveFailure, Notice,
+    ServiceParts, TurnEnd,
 };
 use crate::cuts::CutMode;
 use crate::files::Index;
@@ -64,6 +65,8 @@ pub enum ServiceAction {
     Condition(Box<HostCondition>),
     /// The attributes that only the disk of this host has, if there are any.
     Attributes(Option<Box<AttributeFinding>>),
+    /// Its maintenance begins, is confirmed or ends.
+    Maintain(MaintenanceStep),
 }
 
 impl ServiceAction {
@@ -71,7 +74,7 @@ impl ServiceAction {
     #[must_use]
     pub fn level(&self) -> Level {
         match self {
-            Self::Attributes(_) => Level::UPKEEP,
+            Self::Attributes(_) | Self::Maintain(_) => Level::UPKEEP,
             Self::Define(_) | Self::Notice(_) | Self::Condition(_) => Level::DEFAULTS,
             _ => Level::SERVICES,
         }
@@ -131,6 +134,8 @@ pub enum ServiceRefusal {
     Restoring,
     /// It has to be stopped first.
     NotStopped,
+    /// No host runs it, or it is moving.
+    NotRunning,
     /// It was taken out of the cluster.
     Removed,
     /// Its rule `writer` cannot be changed.

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::{AttributeReports, ServiceRecord};
+use super::{AttributeReports, Maintenance, ServiceRecord, TurnPhase};
 use crate::files::Index;
 
 /// The longest text of a notice.
@@ -185,4 +185,16 @@ pub struct ListedService {
     /// The later ones.
     #[serde(flatten)]
     pub details: ServiceDetails,
+    /// Its maintenance, if the admin has ordered one for the running turn.
+    #[serde(default)]
+    pub maintenance: Option<Maintenance>,
+}
+
+impl ListedService {
+    /// Whether its writer last reported that it has started, and can do its job.
+    #[must_use]
+    pub fn is_up(&self) -> bool {
+        self.record.running().is_some_and(|turn| turn.phase == TurnPhase::Started)
+            && self.details.ailment().is_none_or(|(_, it)| !it.is_failure)
+    }
 }

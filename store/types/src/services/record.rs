@@ -492,6 +492,7 @@ impl ServiceRecord {
                 ServiceAction::Define(_)
                 | ServiceAction::Notice(_)
                 | ServiceAction::Condition(_)
+                | ServiceAction::Maintain(_)
                 | ServiceAction::Attributes(_),
                 _,
             ) => {}

@@ -72,7 +72,7 @@ impl ListedService {
 mod tests {
     use super::*;
     use crate::files::Index;
-    use crate::services::{ServiceDetails, ServiceRecord};
+    use crate::services::ServiceRecord;
 
     fn service(turns: &[(&str, TurnEnd, bool)]) -> ListedService {
         let turn = |(&(node, end, is_sent), token): (&(&str, TurnEnd, bool), u64)| Turn {
@@ -90,7 +90,7 @@ mod tests {
         let turns =
             turns.iter().chain([&("z", TurnEnd::Moved, false)]).zip(1..).map(turn).collect();
         let record = ServiceRecord { turns, ..ServiceRecord::default() };
-        ListedService { record, details: ServiceDetails::default() }
+        ListedService { record, ..ListedService::default() }
     }
 
     #[test]

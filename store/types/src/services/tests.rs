@@ -286,3 +286,45 @@ fn attributes_that_a_service_has_left_behind_are_reported_until_the_admin_ends_t
     report(&mut log, "b", true, "a");
     assert_eq!(nodes(&log), ["", "b"]);
 }
+
+#[test]
+fn maintenance_counts_from_its_confirmation_and_ends_with_its_time_or_its_turn() {
+    use MaintenanceStep::{Begin, End, Expired, Obeyed};
+    let step = |log: &mut Log, step| log.act("a", ServiceAction::Maintain(step));
+    let current = |log: &Log| log.services.listed()[0].maintenance;
+    let begin = |log: &mut Log| {
+        step(log, Begin(5_000)).unwrap();
+        current(log).unwrap().order
+    };
+    let mut log = Log::default();
+    log.claim("a");
+    let first = begin(&mut log);
+    assert_eq!(current(&log).unwrap().until_ms, None);
+    for _ in 0..2 {
+        log.run_for(1);
+        step(&mut log, Obeyed(first)).unwrap();
+        assert_eq!(current(&log).unwrap().until_ms, Some(6_000));
+    }
+
+    let second = begin(&mut log);
+    for outdated in [Obeyed(first), Expired(first)] {
+        step(&mut log, outdated).unwrap();
+        assert_eq!(current(&log).map(|it| (it.is_obeyed, it.until_ms)), Some((false, Some(6_000))));
+    }
+    step(&mut log, Expired(second)).unwrap();
+    assert_eq!(current(&log), None);
+
+    let third = begin(&mut log);
+    log.act("a", ServiceAction::Move("b".into())).unwrap();
+    step(&mut log, Obeyed(third)).unwrap();
+    assert!(!current(&log).unwrap().is_obeyed, "it is about to move");
+    assert_eq!(step(&mut log, Begin(1)), Err(ServiceRefusal::NotRunning));
+    log.claim("b");
+    assert_eq!(*log.services.maintenances(), Maintenances::default());
+
+    begin(&mut log);
+    step(&mut log, End).unwrap();
+    assert_eq!(current(&log), None);
+    log.act("a", ServiceAction::Stop).unwrap();
+    assert_eq!(step(&mut log, Begin(1)), Err(ServiceRefusal::Stopped));
+}

@@ -2,23 +2,27 @@
 
 use std::time::Duration;
 
-use pickbox_store::services::ServiceAction;
+use pickbox_store::agreed::level::Level;
+use pickbox_store::services::{Maintenance, MaintenanceStep, ServiceAction};
 use pickbox_supervisor::machine::Time;
 
 use super::incidents::{INTERRUPTIONS, Incident, TAKEOVER, Target};
 use super::site::{STOP_TIMEOUT, Site};
 
-pub(super) const AILMENTS: [Incident; 5] = [
+pub(super) const AILMENTS: [Incident; 6] = [
     ("service: it hangs", hang),
     ("service: its check fails on one host", fail_here),
     ("service: its check fails everywhere", fail_everywhere),
     ("service: a link goes down", cut_link),
     ("service: a disk stays full", fill_disk),
+    ("service: it hangs during maintenance", maintain),
 ];
 
 /// The time for which a check may fail, and the longest wait for a start after a forced stop, as the manual states them.
 const FAILING: Duration = Duration::from_secs(20);
 const START: Duration = Duration::from_mins(3);
+/// Without maintenance, a hung service would be restarted within this time.
+const MAINTENANCE: Duration = Duration::from_mins(1);
 
 impl Site<'_> {
     /// One ailment, sometimes with an interruption in the middle of its remedy.
@@ -38,6 +42,9 @@ impl Site<'_> {
         self.recover()?;
         // This clears the marks of the hosts. It also cancels a handover that is under way.
         self.order(ServiceAction::Start)?;
+        if self.maintenance().is_some() {
+            self.order(ServiceAction::Maintain(MaintenanceStep::End))?;
+        }
         self.idle(5)?;
         self.recover()?;
         self.ledger.check_reports()
@@ -69,6 +76,10 @@ impl Site<'_> {
         })
     }
 
+    fn maintenance(&self) -> Option<Maintenance> {
+        self.world.log.state().services().listed().first()?.maintenance
+    }
+
     fn started(&self) -> Option<Time> {
         self.program.as_ref().map(|it| it.started)
     }
@@ -82,6 +93,31 @@ fn hang(site: &mut Site<'_>, Target { is_alone, .. }: Target) -> Result<(), Stri
         site.expect("a hung service starts again", limit, |it| it.started() > before)?;
     }
     Ok(())
+}
+
+/// The service is left alone until the time is over, and is then restarted as usual. A host that fails meanwhile loses it.
+fn maintain(site: &mut Site<'_>, target: Target) -> Result<(), String> {
+    if site.world.log.state().level() < Level::UPKEEP {
+        return hang(site, target);
+    }
+    let (before, ordered_at) = (site.started(), site.world.now());
+    let step = MaintenanceStep::Begin(MAINTENANCE.as_secs() * 1_000);
+    site.order(ServiceAction::Maintain(step))?;
+    site.expect("the writer confirms the maintenance", TAKEOVER, |it| {
+        it.maintenance().is_some_and(|it| it.is_obeyed)
+    })?;
+    site.program.iter().for_each(|it| it.job.set_hung(true));
+    if !target.is_alone {
+        return Ok(());
+    }
+    while site.world.now() < ordered_at + MAINTENANCE {
+        if site.started() != before || site.program.iter().any(|it| it.job.is_terminated()) {
+            return Err("the service was stopped during its maintenance".to_owned());
+        }
+        site.tick()?;
+    }
+    site.expect("the maintenance ends", TAKEOVER, |it| it.maintenance().is_none())?;
+    hang(site, target)
 }
 
 fn fail_here(site: &mut Site<'_>, target: Target) -> Result<(), String> {

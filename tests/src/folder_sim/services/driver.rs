@@ -99,6 +99,7 @@ impl Driver {
             is_terminated: self.system.is_terminated.get(),
             record: self.listed.as_ref().map(|it| it.record.clone()),
             details: self.listed.as_ref().filter(|_| self.has_care).map(|it| it.details.clone()),
+            maintenance: self.listed.as_ref().and_then(|it| it.maintenance),
             health,
             progress: self.job.progress(),
             sent: self.sent.borrow().clone(),
@@ -123,6 +124,7 @@ impl Driver {
             }
             Effect::SendAhead(until) => self.send(Scope::All, until),
             Effect::SendRest(until) => self.send(Scope::Here, until),
+            Effect::SetMaintenance(is_on) => self.job.set_maintenance(is_on),
             Effect::StopService => self.job.terminate(),
         }
     }

@@ -67,6 +67,14 @@ impl Job {
         self.is_terminated.set(true);
     }
 
+    pub(super) fn is_terminated(&self) -> bool {
+        self.is_terminated.get()
+    }
+
+    pub(super) fn set_maintenance(&self, is_in_maintenance: bool) {
+        self.progress.set(Progress { is_in_maintenance, ..self.progress() });
+    }
+
     pub(super) fn set_hung(&self, is_hung: bool) {
         self.is_hung.set(is_hung);
     }

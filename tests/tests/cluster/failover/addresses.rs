@@ -57,6 +57,8 @@ fn await_served(cluster: &Cluster, client: &Host, node: usize) {
             .await_that("an answer", |_| client.within(ask).is_ok_and(|it| it == node.to_string()));
     }
     assert_eq!(holders(cluster), [node]);
+    let brief = format!("Service app is up on node{} at 10.77.0.100 and fd77::100.", node + 1);
+    cluster.await_that(&brief, |it| it.pickbox(node, &["status"]).0.contains(&brief));
 }
 
 fn start() -> Option<(Cluster, Host)> {

@@ -13,7 +13,7 @@ use crate::locks::{await_file, finish, start};
 const ONCE: [&str; 3] = ["--once-per-cluster", "--quiet-time", "5s"];
 
 /// Starts a hook on a node. It adds each alert to the file `name`, unless the file `broken-NODE` exists.
-fn alert(cluster: &Cluster, node: usize, name: &str, flags: &[&str]) -> HookRunner {
+pub(super) fn alert(cluster: &Cluster, node: usize, name: &str, flags: &[&str]) -> HookRunner {
     let (mut runner, top) = (HookRunner::new(cluster, node), cluster.root().display());
     let script =
         format!(r#"cd {top}; [ ! -e broken-$PICKBOX_NODE ] && printf '%s\f' "$(cat)" >>{name}"#);
@@ -31,20 +31,20 @@ fn alerts_everywhere(cluster: &Cluster) -> [HookRunner; 3] {
     runners
 }
 
-fn mails(cluster: &Cluster, name: &str) -> Vec<String> {
+pub(super) fn mails(cluster: &Cluster, name: &str) -> Vec<String> {
     let text = fs::read_to_string(cluster.root().join(name)).unwrap_or_default();
     text.split_terminator('\x0c').map(str::to_owned).collect()
 }
 
 /// Waits for a mail whose subject has these words, and returns all mails.
-fn await_mail(cluster: &Cluster, name: &str, words: &str) -> Vec<String> {
+pub(super) fn await_mail(cluster: &Cluster, name: &str, words: &str) -> Vec<String> {
     let has_words = |mail: &String| mail.lines().take(1).any(|it| it.contains(words));
     cluster.await_that(words, |it| mails(it, name).iter().any(has_words));
     mails(cluster, name)
 }
 
 /// The service on node3, with standbys on the others.
-fn service(cluster: &Cluster, flags: &str) -> [Child; 3] {
+pub(super) fn service(cluster: &Cluster, flags: &str) -> [Child; 3] {
     let flags = format!("--ttl 4 {flags}");
     let writer = own(cluster, 2, &flags, "exec sleep 600");
     cluster.await_content("app/turns", "2\n");
@@ -53,7 +53,7 @@ fn service(cluster: &Cluster, flags: &str) -> [Child; 3] {
     [first, second, writer]
 }
 
-fn crash(cluster: &mut Cluster, owner: &mut Child) {
+pub(super) fn crash(cluster: &mut Cluster, owner: &mut Child) {
     cluster.kill(2);
     owner.kill().unwrap();
     owner.wait().unwrap();
@@ -69,6 +69,7 @@ fn a_crash_is_one_alert_that_names_the_takeover_and_one_all_clear() {
     crash(&mut cluster, &mut owners[2]);
     let first =
         await_mail(&cluster, "once", "DEGRADED (was OK); app moved from node3 to node").remove(0);
+    assert!(first.starts_with("Service app is up on node"), "{first}");
     for words in
         ["Cause: node3 stopped answering", "has the data of the cut of 20", "discarded/writer"]
     {
@@ -226,6 +227,7 @@ fn the_dashboard_offers_no_move_of_a_service_whose_state_is_unknown() {
     let _ =
         browser.run("window.realFetch = fetch; window.fetch = () => Promise.reject(new Error())");
     shows("unknown", false);
+    assert!(!browser.text().contains("is up"));
     let _ = browser.run("window.fetch = realFetch");
     shows("running", true);
 
@@ -257,7 +259,7 @@ fn the_dashboard_tells_the_story_of_a_service() {
     crash(&mut cluster, &mut third);
     let browser = Browser::start(&[]);
     browser.open(&format!("http://localhost:{port}/#/folders"));
-    browser.await_that("/Service app on node[12]/.test(document.body.innerText)");
+    browser.await_that("/Service app is up on node[12]/.test(document.body.innerText)");
     browser.picture("folders-with-service");
     let id = cluster.status(0).unwrap().cluster_id;
     browser.open(&format!("http://localhost:{port}/#/timeline?folder={}", &id[..8]));

@@ -7,6 +7,7 @@ mod attributes;
 mod cuts;
 mod jobs;
 mod late_writes;
+mod maintenance;
 mod names;
 mod older_promises;
 mod orders;
