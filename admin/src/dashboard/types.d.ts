@@ -4,7 +4,8 @@ type Rights = 'none' | 'read' | 'full';
 type Fields = Record<string, string | number | boolean | null | undefined>;
 type Child = Node | string | null | undefined | false;
 
-interface Folder { daemon: string; rights: Rights; rights_max: Rights; shell_path: string | null; status: Status }
+interface Folder { daemon: string; rights: Rights; rights_max: Rights; shell_path: string | null; status: Status; services: Brief[] }
+interface Brief { directory: string; availability: string; text: string; maintenance_until_ms: number | null }
 
 interface Status {
   verdict: 'ok' | 'degraded' | 'no-quorum';

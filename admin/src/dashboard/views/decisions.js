@@ -110,7 +110,7 @@ export async function decisionsView() {
     parts: [
       make('h1', {}, 'Decisions'),
       news.element,
-      section('Held changes', 'When a host deletes or overwrites unusually many files, the other hosts keep them until you decide.', held),
+      section('Held changes', 'When a host deletes or overwrites unusually many files, the other hosts keep them until you decide. When a service does, its changes are replicated, and the state before them is kept.', held),
       section('Conflicts', 'When two hosts change a file at the same time, both versions are kept until you choose.', list, next && link('Next page', 'decisions', { after: next })),
     ],
     update(status) {

@@ -5,7 +5,7 @@ import { totals } from '../api.js';
 import { badge, facts, make, note, notice, row, withCommands } from '../dom.js';
 import { bytes, counted, folderPath, number, verdict } from '../text.js';
 import { problemSummary } from './problems.js';
-import { label, serviceState } from './services.js';
+import { briefs } from './services.js';
 
 /** The figures of a folder. @param {Folder} folder */
 export function folderFigures(folder) {
@@ -31,8 +31,8 @@ function card(folder) {
     'div',
     {},
     row(make('h2', {}, folderPath(status)), badge(...verdict(status))),
+    ...briefs(folder, 'brief', (it) => [it.text, it.maintenance_until_ms !== null && ', in maintenance']),
     note(reason ? `${reason.node_id}: ${problemSummary(reason)}${more}` : `On ${status.nodes.map((node) => node.node_id).join(', ')}`),
-    ...(status.writers ?? []).filter((it) => it.is_service).map((it) => row(`Service ${label(it)}${it.is_running ? ` on ${it.writer}` : ''}`, serviceState(status, it))),
   );
   return make('a', { class: 'card folder', href: address('overview', { folder: folderId(folder) }) }, about, folderFigures(folder));
 }

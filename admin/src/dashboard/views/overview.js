@@ -1,4 +1,4 @@
-// The state of one folder: its verdict, hosts, transfers, latest changes, services, mirrors and hooks.
+// The state of one folder: its services, verdict, hosts, transfers, latest changes, mirrors and hooks.
 
 import { actionButton, snapshotButton } from '../actions.js';
 import { link } from '../address.js';
@@ -11,7 +11,7 @@ import { hooksTable } from './hooks.js';
 import { joiningHelp } from './joining.js';
 import { problemList } from './problems.js';
 import { recentChanges } from './recent.js';
-import { turnsTable, writersTable } from './services.js';
+import { briefCards, label, serviceAround, turnsTable, writersTable } from './services.js';
 
 /** @type {Record<string, string>} */
 const SIGNS = {
@@ -127,9 +127,14 @@ function allTransfers(nodes) {
 }
 
 /** @param {Status} status */
-function transfersTable({ nodes }) {
-  const rows = allTransfers(nodes).map(({ path, from, to, size, done_bytes: done, bytes_per_second: rate }) => [
-    path === null ? '(no name)' : pathText(path),
+function transfersTable(status) {
+  /** @param {string} path */
+  const name = (path) => {
+    const writer = serviceAround(status, path);
+    return writer ? `Data of service ${label(writer)}` : pathText(path);
+  };
+  const rows = allTransfers(status.nodes).map(({ path, from, to, size, done_bytes: done, bytes_per_second: rate }) => [
+    path === null ? '(no name)' : name(path),
     `${from} → ${to}`,
     make('progress', { max: size, value: done, 'aria-label': `Transfer to ${to}` }),
     `${bytes(done)} of ${bytes(size)}`,
@@ -162,16 +167,17 @@ function decisionsNotice({ conflicts, nodes }) {
 
 /** @returns {View} */
 export function overviewView() {
-  const ids = ['verdict', 'writers', 'turns', 'transfers', 'changes', 'mirrors', 'hooks'];
-  const [top, writers, turns, transfers, recent, mirrors, hooks] = ids.map((id) => make('section', { id, class: 'stack' }));
+  const ids = ['services', 'verdict', 'writers', 'turns', 'transfers', 'changes', 'mirrors', 'hooks'];
+  const [services, top, writers, turns, transfers, recent, mirrors, hooks] = ids.map((id) => make('section', { id, class: 'stack' }));
   const [buttons, hosts, charts] = [row(), make('ul', { class: 'nodes' }), make('div', { class: 'pair' })];
   const hostsPart = make('section', { class: 'stack' }, titleBar(make('h2', {}, 'Hosts'), buttons), hosts, joiningHelp());
   const [card, notices] = [verdictCard(), make('div', { class: 'stack' })];
   top.append(card.element, notices);
   const [drawRate, showRecent] = [rateChart(), recentChanges(recent)];
   return {
-    parts: [top, hostsPart, writers, turns, transfers, recent, mirrors, hooks, charts],
+    parts: [services, top, hostsPart, writers, turns, transfers, recent, mirrors, hooks, charts],
     update(status) {
+      refill(services, ...briefCards());
       card.update(status);
       refill(notices, decisionsNotice(status), status.upgrade && notice(...withCode(status.upgrade)));
       // A removed host reaches none of the others, which says nothing about them.

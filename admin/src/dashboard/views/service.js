@@ -5,7 +5,7 @@ import { here, link } from '../address.js';
 import { folder, get, query } from '../api.js';
 import { badge, facts, make, note, notice, refill, row, titleBar, titledTable, withCode } from '../dom.js';
 import { counted, duration, harmless, pathText, time } from '../text.js';
-import { current, cutWords, doubtAbout, endBadge, label, moveButtons, serviceState, standbyWords, unknownBadge, usesCuts } from './services.js';
+import { briefOf, current, cutWords, doubtAbout, endBadge, label, maintenanceWords, moveButtons, serviceState, standbyWords, unknownBadge, usesCuts } from './services.js';
 
 /** The list of moments begins with so many. */
 const MOMENTS_MAX = 200;
@@ -14,9 +14,12 @@ const MOMENTS_MAX = 200;
 function figures(writer, { conditions }, doubt) {
   const { addresses = [], has_check: hasCheck = false, ailment = null } = conditions[writer.writer] ?? {};
   const hasStarted = writer.state === 'running';
+  const brief = briefOf(writer);
+  const maintenance = brief && maintenanceWords(brief);
   let check = badge('none');
   if (doubt && hasCheck) check = unknownBadge();
   else if (ailment?.is_failure) check = badge('failing', 'bad');
+  else if (hasCheck && brief?.availability === 'down-for-maintenance') check = badge('excused', 'warn');
   else if (hasCheck) check = hasStarted ? current(badge('passes', 'ok'), 'state') : badge('not passed yet');
   const values = {
     [writer.is_running ? 'Runs on' : 'Last ran on']: writer.writer,
@@ -27,7 +30,7 @@ function figures(writer, { conditions }, doubt) {
     Lag: writer.is_running && typeof writer.unsent_ms === 'number' ? `${(writer.unsent_ms / 1000).toFixed(1)} s` : '–',
   };
   const unknown = doubt && make('p', { class: 'notice', 'data-tone': 'bad' }, `This service may be down. Its state is unknown, because ${doubt.text}.`);
-  return make('div', { class: 'card stack' }, unknown, facts(values, 'figures'), ailment && notice(...withCode(`On ${writer.writer}, ${harmless(ailment.text)}.`)));
+  return make('div', { class: 'card stack' }, unknown, maintenance && notice(maintenance), facts(values, 'figures'), ailment && notice(...withCode(`On ${writer.writer}, ${harmless(ailment.text)}.`)));
 }
 
 /** @param {Takeover} takeover */

@@ -96,6 +96,7 @@ impl Dashboard {
                     "rights_max": limit,
                     "shell_path": status.data_dir.as_ref().map(shell_word),
                     "status": status.as_json(),
+                    "services": services::briefs(daemon, &status, rights),
                 })
             }
             FolderRequest::Query(line) => {

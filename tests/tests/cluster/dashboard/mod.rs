@@ -4,6 +4,7 @@ mod actions;
 mod browsing;
 mod busy;
 mod rights;
+mod services;
 mod trouble;
 
 use std::io::{ErrorKind, Read, Write};
