@@ -45,6 +45,7 @@ impl AdminCommand {
         match self {
             Self::Help | Self::Session | Self::Rights(_) => Need::Local,
             Self::Auth(_) => Need::Nothing,
+            Self::File(FileCommand::Once { .. }) => Need::Job,
             Self::File(command) if command.only_reads() => Need::Read,
             Self::File(_) => Need::Trust,
             Self::Ask(request, _) => request.needs(),

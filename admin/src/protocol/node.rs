@@ -51,9 +51,9 @@ pub trait Node {
     /// goes to the ticket, now or later, from any thread.
     fn submit(&self, request: Request, ticket: Ticket);
 
-    /// Accepts a flush or a wait of a user who is in no group of the node. Unless that user may write somewhere in
-    /// the folder, the answer must be [`Code::Denied`]. It must not depend on names that the user cannot see. The
-    /// server replaces the texts of refusals.
+    /// Accepts a request that the user's groups do not allow. The answer must be [`Code::Denied`], unless it is a
+    /// flush or a wait of a user who may write somewhere in the folder, or a service's account asks for the key of a
+    /// job. It must not depend on names that the user cannot see. The server replaces the texts of refusals.
     fn submit_for_writer(&self, _uid: u32, _request: Request, ticket: Ticket) {
         ticket.answer(Err(Refusal::new(Code::Denied, "")));
     }

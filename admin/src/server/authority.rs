@@ -7,6 +7,7 @@
 use std::fmt;
 
 use pickbox_raft::credentials::Uid;
+use pickbox_types::files::FileQuery;
 
 use crate::protocol::node::Request;
 
@@ -19,6 +20,8 @@ pub(crate) enum Need {
     Local,
     /// To be allowed to write somewhere in the folder, or to read: the command flushes or waits.
     Barrier,
+    /// To be an account of a service, or full rights: the command takes the key of a job.
+    Job,
     /// The read-only right: the command reads names or contents, whatever their modes.
     Read,
     /// Full rights: the command changes something.
@@ -31,6 +34,7 @@ impl Request {
         match self {
             Self::Status | Self::Own => Need::Local,
             Self::Flush { .. } | Self::Wait { .. } => Need::Barrier,
+            Self::File(FileQuery::Once(_), _) => Need::Job,
             Self::Read(..)
             | Self::Held
             | Self::HeldFiles(..)
@@ -99,15 +103,25 @@ impl Caller {
         }
     }
 
-    /// Whether it has this right. For a stranger who flushes or waits, the node has the last word: see
-    /// [`Node::submit_for_writer`](crate::Node::submit_for_writer).
+    /// Whether it has this right. The node has the last word where [`Self::judged_by_node`] says so.
     pub(crate) fn may(self, need: Need) -> bool {
         match need {
             Need::Nothing => true,
             Need::Local => self != Self::Remote,
-            Need::Barrier => self.may(Need::Read) || matches!(self, Self::Stranger(_)),
+            Need::Barrier | Need::Job => self.may(Need::Read) || matches!(self, Self::Stranger(_)),
             Need::Read => self.is_trusted() || matches!(self, Self::Reader(_)),
             Need::Trust => self.is_trusted(),
+        }
+    }
+
+    /// Its user, if only the files in the folder can give it this right: see
+    /// [`Node::submit_for_writer`](crate::Node::submit_for_writer).
+    pub(crate) fn judged_by_node(self, need: Need) -> Option<Uid> {
+        match (self, need) {
+            (Self::Stranger(uid), Need::Barrier | Need::Job) | (Self::Reader(uid), Need::Job) => {
+                Some(uid)
+            }
+            _ => None,
         }
     }
 
@@ -152,7 +166,7 @@ mod tests {
     ];
 
     /// Every command, with who may: a letter for each of [`CALLERS`] in their order, `-` for no, and `w` if
-    /// the node finds that the stranger may write in the folder.
+    /// the node decides by the files in the folder.
     const TABLE: &[(&str, &str)] = &[
         ("STATUS", "omtrsgu-"),
         ("STATUS json", "omtrsgu-"),
@@ -220,7 +234,7 @@ mod tests {
         ("LOCK a 30s", "omt-----"),
         ("LOCKS", "omt-----"),
         ("UNLOCK a 7", "omt-----"),
-        ("ONCE a 1h 7", "omt-----"),
+        ("ONCE a 1h 7", "omtww---"),
         ("WATCH", "omtr----"),
         ("WATCH a from 7", "omtr----"),
         ("CONFLICTS", "omtr----"),
@@ -262,6 +276,8 @@ mod tests {
             assert_eq!(who.len(), CALLERS.len(), "{line}");
             for (caller, letter) in CALLERS.into_iter().zip(who.chars()) {
                 assert_eq!(caller.may(command.needs()), letter != '-', "{line}: {caller:?}");
+                let is_judged = caller.judged_by_node(command.needs()).is_some();
+                assert_eq!(is_judged, letter == 'w', "{line}: {caller:?}");
             }
         }
     }

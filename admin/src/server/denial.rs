@@ -59,7 +59,12 @@ pub(crate) fn denial(what: &str, need: Need, caller: Caller, groups: &GroupNames
             let advice =
                 if need == Need::Read { reader_advice(groups) } else { admin_advice(groups) };
             let people = people(groups.admin.as_deref(), reader);
-            format!("{what} is allowed only for {people}; you are uid {caller}. {advice}")
+            let accounts = if need == Need::Job {
+                ", and for users who own files in the data of a service"
+            } else {
+                ""
+            };
+            format!("{what} is allowed only for {people}{accounts}; you are uid {caller}. {advice}")
         }
     };
     Refusal::new(Code::Denied, text)

@@ -23,7 +23,7 @@ use crate::protocol::refusal::{Code, Refusal};
 use crate::server::access::{AccessControl, Work};
 use crate::server::admin_group::{AdminGroup, GroupSource, SystemGroups};
 use crate::server::admission::{self, Admission, ConnectionQuota, ConnectionSlot};
-use crate::server::authority::{Caller, Need};
+use crate::server::authority::Need;
 use crate::server::connection::{Connection, Phase, Turn, Visitor};
 use crate::server::denial::GroupNames;
 use crate::server::limits::{ACCEPTS_PER_TURN, CHUNK_BYTES, Limits};
@@ -315,7 +315,7 @@ impl Admin {
         for Answered { connection: token, result } in answers {
             let bytes = self.in_flight.remove(&token).unwrap_or(0);
             self.held_bytes = self.held_bytes.saturating_sub(bytes);
-            let barrier = self.shares.release(token).filter(|share| share.need == Need::Barrier);
+            let share = self.shares.release(token);
             let connection = self.connections.get_mut(&token);
             let waiting = connection.filter(|client| matches!(client.phase, Phase::Node(_)));
             let Some(connection) = waiting else {
@@ -324,21 +324,22 @@ impl Admin {
                 }
                 continue;
             };
+            let caller = connection.visitor.caller;
+            let judged = share.filter(|share| caller.judged_by_node(share.need).is_some());
+            let result = match (result, judged) {
+                (Err(refusal), Some(share)) if refusal.code == Code::Denied => {
+                    Err(self.gate.deny(connection, share.word, share.need, now))
+                }
+                (Err(refusal), Some(_)) => Err(nameless::without_names(refusal)),
+                (Ok(Reply::Status(report)), _) if !caller.may(Need::Read) => {
+                    Ok(Reply::Status(Box::new(report.without_names())))
+                }
+                (other, _) => other,
+            };
             if connection.phase == Phase::Node(None) {
                 let next = connection.files.take_answer(result);
                 self.follow(node, token, next, now);
             } else if let Phase::Node(Some(form)) = connection.phase {
-                let result = match (result, barrier) {
-                    (result, _) if connection.visitor.caller.may(Need::Read) => result,
-                    (Ok(Reply::Status(report)), _) => {
-                        Ok(Reply::Status(Box::new(report.without_names())))
-                    }
-                    (Err(refusal), Some(share)) if refusal.code == Code::Denied => {
-                        Err(self.gate.deny(connection, share.word, share.need, now))
-                    }
-                    (Err(refusal), Some(_)) => Err(nameless::without_names(refusal)),
-                    (other, _) => other,
-                };
                 connection.answer(&answer::render(result, form), now);
                 connection.charge(&mut self.held_bytes);
                 self.active.insert(token);
@@ -421,11 +422,9 @@ impl Admin {
         self.in_flight.insert(token, bytes);
         self.held_bytes += bytes;
         let ticket = Ticket::new(token, self.answers.0.clone(), Arc::clone(&self.waker));
-        match caller {
-            Caller::Stranger(uid) if request.needs() == Need::Barrier => {
-                node.submit_for_writer(uid.as_raw(), request, ticket);
-            }
-            _ => node.submit(request, ticket),
+        match caller.judged_by_node(request.needs()) {
+            Some(uid) => node.submit_for_writer(uid.as_raw(), request, ticket),
+            None => node.submit(request, ticket),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The refusals of `FLUSH` and `WAIT` for users who may not see the names of files.
+//! The refusals of `FLUSH`, `WAIT` and `ONCE` for users who may not see the names of files.
 //!
 //! The node's texts name files, and some come from other nodes of any version. So a text is replaced, unless it is
 //! known to name none.

@@ -14,7 +14,7 @@ pub(crate) struct Share {
     uid: u32,
     /// Each right has places of its own, so that watches leave room for flushes.
     pub(crate) need: Need,
-    /// The command, if it is `FLUSH` or `WAIT`.
+    /// The command, if it is `FLUSH`, `WAIT` or `ONCE`.
     pub(crate) word: &'static str,
 }
 
@@ -25,10 +25,15 @@ impl Share {
         let need = match request.needs() {
             Need::Nothing | Need::Local => return None,
             Need::Barrier => Need::Barrier,
+            Need::Job => Need::Job,
             // The steps of a file command were allowed with the command.
             Need::Read | Need::Trust => Need::Read,
         };
-        let word = if matches!(request, Request::Flush { .. }) { "FLUSH" } else { "WAIT" };
+        let word = match request {
+            Request::Flush { .. } => "FLUSH",
+            Request::Wait { .. } => "WAIT",
+            _ => "ONCE",
+        };
         Some(Self { uid: uid.as_raw(), need, word })
     }
 }

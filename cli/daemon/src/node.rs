@@ -8,6 +8,8 @@ use pickbox_raft::api::Command;
 use pickbox_store::checksums::Checksums;
 use pickbox_store::engine::CAT_PIECE_BYTES;
 use pickbox_store::engine::ports::{Answer, Freshness, Query, Request as Asked};
+use pickbox_store::name::RelPath;
+use pickbox_store::services::ServiceOrder;
 
 use crate::member_admin::{MemberOperation, MemberRequest};
 use crate::status_report::{self, tell};
@@ -56,6 +58,18 @@ impl Node for DaemonNode {
 }
 
 impl DaemonNode {
+    /// The directories of the services, unless the engine takes too long.
+    pub(crate) fn service_directories(&self) -> Option<Vec<RelPath>> {
+        let answer = tell(|sender| {
+            let reply = Box::new(move |answer| _ = sender.send(answer));
+            let asked = Asked { query: Query::Services, freshness: Freshness::Local, reply };
+            self.engine.try_send(asked).is_ok()
+        });
+        let Answer::Services(all) = answer? else { return None };
+        let present = all.into_iter().filter(|it| it.record.order != ServiceOrder::Removed);
+        Some(present.map(|it| it.record.directory).collect())
+    }
+
     /// Asks the engine. If a node that was removed from the cluster cannot do something, that is the reason.
     fn ask(
         &self,

@@ -7,10 +7,11 @@ use std::sync::{Arc, OnceLock};
 use pickbox_admin::{Admin, Code, Node, Refusal, Request, Stopper, Ticket};
 use pickbox_host::threads::ThreadGroup;
 use pickbox_store::folder::Folder;
+use pickbox_store::name::RelPath;
 
 use crate::accounts::HostGroups;
 use crate::node::DaemonNode;
-use crate::writers::WriterGate;
+use crate::writers::{GatedNode, WriterGate};
 
 /// The admin server.
 #[derive(Debug)]
@@ -55,5 +56,11 @@ impl Node for PendingNode {
         }
         let text = format!("{}; see the daemon's log for details", self.doing);
         ticket.answer(Err(Refusal::new(Code::Starting, text)));
+    }
+}
+
+impl GatedNode for PendingNode {
+    fn service_directories(&self) -> Option<Vec<RelPath>> {
+        self.node.get()?.service_directories()
     }
 }

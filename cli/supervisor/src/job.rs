@@ -6,16 +6,20 @@
 //! A job may stop its own service, as a cold backup does. The command for that finds the parent as a [`CallingJob`], and
 //! has it put its title aside until that command has ended. This works with supervisors of earlier releases too.
 
+use std::collections::VecDeque;
 use std::ffi::CStr;
 use std::io;
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use pickbox_host::text::output::is_watched;
 use pickbox_raft::clock;
 use pickbox_store::name::RelPath;
-use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, wait};
+use rustix::process::{
+    Pid, Signal, WaitOptions, geteuid, getpid, kill_process, set_child_subreaper, wait,
+};
 
 use crate::pausing::{DataPlace, Extent};
 use crate::processes::{PAUSE, ProcessId, ProcessStat, Title};
@@ -28,6 +32,8 @@ pub(crate) const TITLE: &CStr = c"pickbox-job";
 const SPARED_TITLE: &CStr = c"pickbox";
 /// How long a parent may take to put its title aside. One of 0.6.0 never does.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
+/// How many directories are examined to find one of the job's user.
+const LOOKS_MAX: usize = 10_000;
 
 /// Runs the command, passes signals on, and returns its exit code as a shell reports it. Call it on the main thread.
 ///
@@ -37,6 +43,7 @@ pub fn run_job(command: &mut Command) -> io::Result<u8> {
     rustix::thread::set_name(TITLE)?;
     set_child_subreaper(Some(getpid()))?;
     let mut signals = SignalInbox::open()?;
+    stand_in_own_directory(command);
     let job = Pid::from_child(&command.spawn()?);
     SignalInbox::block()?;
     let mut stoppers: Vec<ProcessId> = Vec::new();
@@ -66,6 +73,37 @@ pub fn run_job(command: &mut Command) -> io::Result<u8> {
         stoppers.retain(|it| it.is_alive());
         rustix::thread::set_name(if stoppers.is_empty() { TITLE } else { SPARED_TITLE })?;
     }
+}
+
+/// Moves this process to a directory that its user owns, if there is one at or below the working directory. The command
+/// still starts in the working directory.
+///
+/// The supervisor takes the job of another user than root only from such a directory. A web server's account often owns
+/// `uploads`, but not the top of the site.
+fn stand_in_own_directory(command: &mut Command) {
+    let user = geteuid();
+    if !user.is_root()
+        && let Ok(here) = std::env::current_dir()
+        && let Some(own) = highest_directory_of(user.as_raw(), &here)
+        && std::env::set_current_dir(own).is_ok()
+    {
+        command.current_dir(here);
+    }
+}
+
+/// The directory of a user that is nearest to `top`, among the first [`LOOKS_MAX`]. Symlinks are not followed.
+fn highest_directory_of(uid: u32, top: &Path) -> Option<PathBuf> {
+    let mut waiting = VecDeque::from([top.to_owned()]);
+    for _ in 0..LOOKS_MAX {
+        let directory = waiting.pop_front()?;
+        if directory.metadata().is_ok_and(|it| it.uid() == uid) {
+            return Some(directory);
+        }
+        let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+        let below = entries.filter(|it| it.file_type().is_ok_and(|kind| kind.is_dir()));
+        waiting.extend(below.map(|it| it.path()));
+    }
+    None
 }
 
 /// The job of a service that this process belongs to.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
+use std::io::ErrorKind;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -83,11 +84,15 @@ fn innermost<'a>(table: &'a [MountLine], place: &Path) -> Option<&'a MountLine> 
 pub fn bind_sources(place: &Path) -> Vec<PathBuf> {
     let mounts = MountLine::table_of("self");
     let Some(bind) = innermost(&mounts, place) else { return Vec::new() };
-    let inode = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
+    let inode = |path: &Path| path.metadata().map(|it| (it.dev(), it.ino()));
     let through = |other: &MountLine| {
         let mut source = bind.source_in(other)?;
-        // A later mount may hide either of the two.
-        let is_same = inode(&source)? == inode(&bind.point)?;
+        let is_same = match inode(&source) {
+            // A later mount may hide either of the two.
+            Ok(found) => found == inode(&bind.point).ok()?,
+            // A service's account reaches its data only through the mount, so it has to believe the table.
+            Err(error) => error.kind() == ErrorKind::PermissionDenied,
+        };
         source.extend(place.strip_prefix(&bind.point).ok()?);
         is_same.then_some(source)
     };

@@ -138,6 +138,13 @@ impl HostGroups {
         self.look_up(&GroupQuery::OfProcesses(uid))
     }
 
+    /// The name of a user, or its number if it has none. `None` if the name service fails or hangs.
+    pub(crate) fn login_of(&self, uid: u32) -> Option<Vec<u8>> {
+        let bytes = self.look_up(&GroupQuery::Login(uid)).into_iter();
+        let login: Vec<u8> = bytes.filter_map(|byte| u8::try_from(byte).ok()).collect();
+        (!login.is_empty()).then_some(login)
+    }
+
     fn look_up(&self, query: &GroupQuery) -> Vec<u32> {
         self.0.as_ref().and_then(|process| process.ask(query)).unwrap_or_else(|| query.look_up())
     }

@@ -1,14 +1,15 @@
-//! Questions about the groups of clients, and their lines between the daemon and the process for accounts.
+//! Questions about the groups and names of clients, and their lines between the daemon and the process for accounts.
 //!
-//! A query is `groups user NUMBER`, `groups processes NUMBER` or `groups name NAME`. Its reply is
-//! `groups NUMBER...:QUERY`.
+//! A query is `groups user NUMBER`, `groups processes NUMBER`, `groups name NAME` or `groups login NUMBER`. Its reply
+//! is `groups NUMBER...:QUERY`.
 
 use std::os::unix::fs::MetadataExt;
 
 use pickbox_admin::{GroupSource, SystemGroups};
-use pickbox_store::folder::processes;
+use pickbox_store::folder::{AccountQuery, processes};
+use pickbox_store::owner::AccountKind;
 
-/// A look-up whose result is a list of group numbers.
+/// A look-up whose result is a list of numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum GroupQuery {
     /// The groups of this user in the user database.
@@ -17,6 +18,8 @@ pub(super) enum GroupQuery {
     OfProcesses(u32),
     /// The group of this name.
     Named(String),
+    /// The bytes of this user's name, or of its number in decimal if it has no name. There are none if that is unknown.
+    Login(u32),
 }
 
 impl GroupQuery {
@@ -26,6 +29,14 @@ impl GroupQuery {
             Self::OfUser(uid) => SystemGroups.groups_of(*uid),
             Self::OfProcesses(uid) => groups_of_processes(*uid),
             Self::Named(name) => SystemGroups.number_of(name).into_iter().collect(),
+            Self::Login(uid) => {
+                let login = match AccountQuery::NameOf(AccountKind::User, *uid).look_up() {
+                    Ok(Some((name, _))) => name,
+                    Ok(None) => uid.to_string(),
+                    Err(_) => String::new(),
+                };
+                login.bytes().map(u32::from).collect()
+            }
         }
     }
 
@@ -35,6 +46,7 @@ impl GroupQuery {
             Self::OfUser(uid) => format!("groups user {uid}"),
             Self::OfProcesses(uid) => format!("groups processes {uid}"),
             Self::Named(name) => format!("groups name {}", name.replace('\n', ":")),
+            Self::Login(uid) => format!("groups login {uid}"),
         }
     }
 
@@ -43,6 +55,7 @@ impl GroupQuery {
             ("user", uid) => Self::OfUser(uid.parse().ok()?),
             ("processes", uid) => Self::OfProcesses(uid.parse().ok()?),
             ("name", name) => Self::Named(name.to_owned()),
+            ("login", uid) => Self::Login(uid.parse().ok()?),
             _ => return None,
         })
     }
@@ -87,7 +100,9 @@ mod tests {
     #[test]
     fn queries_and_replies_are_read_as_they_were_written() {
         let named = GroupQuery::Named("domain users: all".to_owned());
-        for query in [GroupQuery::OfUser(33), GroupQuery::OfProcesses(0), named] {
+        for query in
+            [GroupQuery::OfUser(33), GroupQuery::OfProcesses(0), GroupQuery::Login(7), named]
+        {
             let line = query.line();
             assert_eq!(GroupQuery::parse(&line), Some(query.clone()));
             for groups in [Vec::new(), vec![33, u32::MAX]] {

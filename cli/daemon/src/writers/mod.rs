@@ -1,8 +1,10 @@
-//! Lets users flush and wait who may write somewhere in the folder (docs/internals/decisions/writers.md).
+//! Lets users flush and wait who may write somewhere in the folder, and lets the accounts of services take the keys of
+//! jobs (docs/internals/decisions/writers.md).
 //!
 //! The kernel cannot be asked on behalf of another user, so a thread looks at owners, modes and ACLs. It remembers
 //! one place for each user, and checks it again for each request. Only a user without such a place causes a search.
 
+mod job_keys;
 mod permissions;
 mod search;
 
@@ -16,11 +18,13 @@ use pickbox_admin::limits::SHARED_REQUESTS_MAX;
 use pickbox_admin::{Code, GroupSource, Node, Refusal, Request, Ticket, engine_request};
 use pickbox_host::threads::start_detached;
 use pickbox_raft::clock;
+use pickbox_store::files::FileQuery;
 use pickbox_store::folder::Folder;
 use pickbox_store::name::RelPath;
 
+use self::job_keys::{KeyBudget, key_of_account};
 use self::permissions::LocalUser;
-use self::search::{SearchStep, WriteSearch, may_write_along, visible};
+use self::search::{Applicant, Purpose, SearchStep, WriteSearch};
 use crate::accounts::HostGroups;
 
 /// The time between two requests that reach the node: all these users together get 500 a second.
@@ -39,16 +43,22 @@ const SEARCHES_MAX: usize = 8;
 /// Beyond this number of users, those are forgotten for whom nothing is being done.
 const USERS_MAX: usize = 256;
 
+/// The node behind a [`WriterGate`].
+pub(crate) trait GatedNode: Node + Send + Sync {
+    /// The directories of its services. `None` while it starts or is very busy.
+    fn service_directories(&self) -> Option<Vec<RelPath>>;
+}
+
 /// A node that also serves the users who may write in its folder.
 pub(crate) struct WriterGate {
-    node: Arc<dyn Node + Send + Sync>,
+    node: Arc<dyn GatedNode>,
     requests: Sender<WriterRequest>,
 }
 
 impl WriterGate {
     /// Starts the thread, which ends when the gate is dropped.
     pub(crate) fn open(
-        node: Arc<dyn Node + Send + Sync>,
+        node: Arc<dyn GatedNode>,
         folder: Folder,
         groups: HostGroups,
     ) -> io::Result<Self> {
@@ -57,6 +67,8 @@ impl WriterGate {
             node: Arc::clone(&node),
             folder,
             groups,
+            services: Vec::new(),
+            are_services_known: false,
             users: BTreeMap::new(),
             allowed: VecDeque::new(),
             pass_at: clock::now(),
@@ -80,7 +92,7 @@ impl Node for WriterGate {
     }
 }
 
-/// A flush or a wait of a user who is in no group of the node.
+/// A request that the user's groups do not allow.
 struct WriterRequest {
     uid: u32,
     request: Request,
@@ -99,16 +111,11 @@ impl WriterRequest {
         }
     }
 
-    /// The request as the node gets it.
-    fn narrowed(mut self, folder: &Folder, user: &LocalUser) -> (Request, Ticket) {
-        if let Request::Flush { below, timeout } | Request::Wait { below, timeout, .. } =
-            &mut self.request
-        {
-            *below = visible(folder, user, below);
-            let waited = clock::now().saturating_duration_since(self.arrived);
-            *timeout = timeout.saturating_sub(Duration::from_secs(waited.as_secs()));
+    fn purpose(&self) -> Purpose {
+        match self.request {
+            Request::Flush { .. } | Request::Wait { .. } => Purpose::Barrier,
+            _ => Purpose::Job,
         }
-        (self.request, self.ticket)
     }
 
     /// The server supplies the text.
@@ -117,10 +124,19 @@ impl WriterRequest {
     }
 }
 
-/// What is known about one user.
+/// A user who was found to have a right.
+struct Grant {
+    applicant: Applicant,
+    /// The name of its account. Only jobs need it, and it is `None` if the name service has failed.
+    login: Option<Vec<u8>>,
+    /// The time until which its groups and the services are not looked up again.
+    until: Instant,
+}
+
+/// What is known about one user and one right.
 struct WriterState {
-    /// The user's groups, and the time until which they are not looked up again.
-    known: Option<(LocalUser, Instant)>,
+    grant: Option<Grant>,
+    key_budget: KeyBudget,
     /// Where the user could last write.
     place: RelPath,
     search: Option<WriteSearch>,
@@ -133,10 +149,14 @@ struct WriterState {
 
 /// The thread behind a [`WriterGate`].
 struct Writers {
-    node: Arc<dyn Node + Send + Sync>,
+    node: Arc<dyn GatedNode>,
     folder: Folder,
     groups: HostGroups,
-    users: BTreeMap<u32, WriterState>,
+    /// The directories of the services, as the node has last reported them.
+    services: Vec<RelPath>,
+    /// Whether the node has answered the latest question about them.
+    are_services_known: bool,
+    users: BTreeMap<(u32, Purpose), WriterState>,
     /// Requests that wait only for [`SPACING`].
     allowed: VecDeque<(Request, Ticket)>,
     pass_at: Instant,
@@ -173,14 +193,15 @@ impl Writers {
     fn accept(&mut self, request: WriterRequest) {
         let now = clock::now();
         if self.users.len() >= USERS_MAX {
-            self.users.retain(|_, state| state.is_busy());
+            self.users.retain(|_, state| state.is_busy() || !state.key_budget.is_full(now));
         }
-        let state = self.users.entry(request.uid).or_insert_with(|| WriterState::new(now));
-        match &state.known {
-            Some((user, until))
-                if now < *until && may_write_along(&self.folder, user, &state.place) =>
+        let state = self.users.entry((request.uid, request.purpose()));
+        let state = state.or_insert_with(|| WriterState::new(now));
+        match &state.grant {
+            Some(grant)
+                if now < grant.until && grant.applicant.has_place(&self.folder, &state.place) =>
             {
-                self.allowed.push_back(request.narrowed(&self.folder, user));
+                self.allowed.extend(state.admit(&self.folder, request));
             }
             _ if state.rest_until > now + REST_AWAITED_MAX => request.deny(),
             _ => state.waiting.push(request),
@@ -190,16 +211,25 @@ impl Writers {
     /// Gives each search one step, and answers the requests that waited for its end.
     fn advance_searches(&mut self) {
         let mut searches = self.users.values().filter(|state| state.search.is_some()).count();
-        for (uid, state) in self.users.iter_mut().filter(|(_, state)| state.is_busy()) {
+        for ((uid, purpose), state) in self.users.iter_mut().filter(|(_, state)| state.is_busy()) {
             let began = clock::now();
             state.give_up_late(began);
             let result = match state.search.take() {
                 Some(mut search) => (search.step(&self.folder), search),
                 None if began < state.rest_until => continue,
                 None => {
+                    let reported = self.node.service_directories();
+                    self.are_services_known = reported.is_some();
+                    if let Some(directories) = reported {
+                        self.services = directories;
+                    }
                     let groups = [self.groups.groups_of(*uid), self.groups.of_processes(*uid)];
-                    let user = LocalUser { uid: *uid, groups: groups.concat() };
-                    let step = match state.likely_place(&self.folder, &user) {
+                    let applicant = Applicant {
+                        user: LocalUser { uid: *uid, groups: groups.concat() },
+                        purpose: *purpose,
+                        services: self.services.clone(),
+                    };
+                    let step = match state.likely_place(&self.folder, &applicant) {
                         Some(place) => SearchStep::Found(place),
                         None if searches >= SEARCHES_MAX => {
                             state.refuse_waiting(&engine_request::busy());
@@ -208,24 +238,35 @@ impl Writers {
                         None => SearchStep::Unfinished,
                     };
                     searches += usize::from(step == SearchStep::Unfinished);
-                    (step, WriteSearch::new(&self.folder, user))
+                    (step, WriteSearch::new(&self.folder, applicant))
                 }
             };
             let now = clock::now();
             state.work += now.saturating_duration_since(began);
             match result {
                 (SearchStep::Unfinished, search) => state.search = Some(search),
+                // The user's place may be in a service that was not searched.
+                (SearchStep::Nowhere, _) if !self.are_services_known => {
+                    state.work = Duration::ZERO;
+                    state.refuse_waiting(&engine_request::busy());
+                }
                 (SearchStep::Nowhere, _) => {
                     state.rest_until =
                         now + REST_MAX.min(std::mem::take(&mut state.work) * REST_FACTOR);
                     state.waiting.drain(..).for_each(WriterRequest::deny);
                 }
                 (SearchStep::Found(place), search) => {
-                    let user = search.user;
-                    let waiting = state.waiting.drain(..);
-                    self.allowed.extend(waiting.map(|it| it.narrowed(&self.folder, &user)));
-                    (state.place, state.work) = (place, Duration::ZERO);
-                    state.known = Some((user, now + GROUPS_KNOWN_FOR));
+                    let applicant = search.applicant;
+                    let login = match purpose {
+                        Purpose::Barrier => None,
+                        Purpose::Job => self.groups.login_of(*uid),
+                    };
+                    state.grant = Some(Grant { applicant, login, until: now + GROUPS_KNOWN_FOR });
+                    state.place = place;
+                    state.work = Duration::ZERO;
+                    for request in std::mem::take(&mut state.waiting) {
+                        self.allowed.extend(state.admit(&self.folder, request));
+                    }
                 }
             }
         }
@@ -235,7 +276,8 @@ impl Writers {
 impl WriterState {
     fn new(now: Instant) -> Self {
         Self {
-            known: None,
+            grant: None,
+            key_budget: KeyBudget::new(now),
             place: RelPath::root(),
             search: None,
             work: Duration::ZERO,
@@ -248,11 +290,52 @@ impl WriterState {
         self.search.is_some() || !self.waiting.is_empty()
     }
 
-    /// The last place or the path of a request, if the user may write there. This saves the search.
-    fn likely_place(&self, folder: &Folder, user: &LocalUser) -> Option<RelPath> {
-        let asked = self.waiting.first().map(|request| visible(folder, user, &request.terms().0));
-        let mut places = [self.place.clone()].into_iter().chain(asked);
-        places.find(|place| may_write_along(folder, user, place))
+    /// The last place, the path of a request or the directory of a service, if it gives the user the right. This saves
+    /// the search.
+    fn likely_place(&self, folder: &Folder, applicant: &Applicant) -> Option<RelPath> {
+        let asked = self.waiting.first().map(|it| applicant.visible(folder, &it.terms().0));
+        let mut places = [&self.place].into_iter().chain(&asked).chain(&applicant.services);
+        places.find(|place| applicant.has_place(folder, place)).cloned()
+    }
+
+    /// A request of a user who has the right, as the node gets it. `None` if it was refused all the same.
+    fn admit(&mut self, folder: &Folder, asked: WriterRequest) -> Option<(Request, Ticket)> {
+        let WriterRequest { mut request, ticket, arrived, .. } = asked;
+        match self.narrow(folder, &mut request, arrived) {
+            Ok(()) => Some((request, ticket)),
+            Err(refusal) => {
+                ticket.answer(Err(refusal));
+                None
+            }
+        }
+    }
+
+    /// Confines a request to what the user may know and change.
+    fn narrow(
+        &mut self,
+        folder: &Folder,
+        request: &mut Request,
+        arrived: Instant,
+    ) -> Result<(), Refusal> {
+        let now = clock::now();
+        match (request, &self.grant) {
+            (
+                Request::Flush { below, timeout } | Request::Wait { below, timeout, .. },
+                Some(grant),
+            ) => {
+                *below = grant.applicant.visible(folder, below);
+                let waited = now.saturating_duration_since(arrived);
+                *timeout = timeout.saturating_sub(Duration::from_secs(waited.as_secs()));
+                Ok(())
+            }
+            (Request::File(FileQuery::Once(claim), _), Some(grant)) => {
+                let text = "the name of your account cannot be looked up: try again in a moment";
+                let login = grant.login.as_ref().ok_or_else(|| Refusal::new(Code::Busy, text))?;
+                claim.key = key_of_account(login, claim.key);
+                self.key_budget.spend(claim, now)
+            }
+            _ => Err(Refusal::new(Code::Denied, "")),
+        }
     }
 
     /// Ends the requests whose time is over. The search goes on, for the next try.

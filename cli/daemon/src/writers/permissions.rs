@@ -36,6 +36,8 @@ pub(super) enum WayIn {
     /// Only through a group that the user is not known to have. A service can be given groups that the user
     /// database does not list.
     ThroughGroup,
+    /// It is in the data of a service. The service's accounts reach that through mounts, whatever lies above it.
+    ThroughMount,
 }
 
 impl LocalUser {
@@ -47,14 +49,15 @@ impl LocalUser {
     /// The way into a directory, given the way into its parent; `None` if there is none.
     pub(super) fn enter(&self, directory: &FilePermissions, above: WayIn) -> Option<WayIn> {
         match directory.kind {
+            Kind::Directory if above == WayIn::ThroughMount => Some(above),
             Kind::Directory if self.may_search(directory) => Some(above),
             Kind::Directory if (directory.mode >> 3) & SEARCH != 0 => Some(WayIn::ThroughGroup),
             _ => None,
         }
     }
 
-    /// Whether the user may write this file, or in this directory, given the way into its parent. Behind
-    /// [`WayIn::ThroughGroup`] only the user's own files count: they show that the user gets there.
+    /// Whether the user may write this file, or in this directory, given the way into its parent. Unless that is
+    /// [`WayIn::Open`], only the user's own files count: they show that the user gets there.
     pub(super) fn may_write(&self, file: &FilePermissions, above: WayIn) -> bool {
         let wanted = match file.kind {
             Kind::Directory => WRITE | SEARCH,

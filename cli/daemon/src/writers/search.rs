@@ -20,26 +20,111 @@ pub(super) enum SearchStep {
     Unfinished,
 }
 
-/// A search below the top of the folder. It goes level by level, since a user's directory is seldom deep.
+/// The right that a user asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Purpose {
+    /// To flush and wait. Any place where the user may write gives it.
+    Barrier,
+    /// To take the keys of jobs. Only a file or directory of the user in the data of a service gives it.
+    Job,
+}
+
+/// A user who asks for a right.
+#[derive(Clone, Debug)]
+pub(super) struct Applicant {
+    pub(super) user: LocalUser,
+    pub(super) purpose: Purpose,
+    /// The directories of the services.
+    pub(super) services: Vec<RelPath>,
+}
+
+impl Applicant {
+    /// Whether this path, or a directory above it, gives the user the right.
+    pub(super) fn has_place(&self, folder: &Folder, path: &RelPath) -> bool {
+        let is_writer = self.purpose == Purpose::Barrier && self.may_write_along(folder, path);
+        is_writer || self.owns_data_along(folder, path)
+    }
+
+    fn may_write_along(&self, folder: &Folder, path: &RelPath) -> bool {
+        let mut above = WayIn::Open;
+        for found in along(folder, path) {
+            if self.user.may_write(&found, above) {
+                return true;
+            }
+            let Some(way) = self.user.enter(&found, above) else { return false };
+            above = way;
+        }
+        false
+    }
+
+    fn owns_data_along(&self, folder: &Folder, path: &RelPath) -> bool {
+        let Some(service) = self.service_around(path) else { return false };
+        let mut data = along(folder, path).skip(service.names().count());
+        data.any(|found| self.user.may_write(&found, WayIn::ThroughMount))
+    }
+
+    fn service_around(&self, path: &RelPath) -> Option<&RelPath> {
+        self.services.iter().find(|directory| path.is_within(directory))
+    }
+
+    /// The path that the user's flush or wait for `path` is about. It includes `path`, and has only names that the user
+    /// can look up: otherwise the answer would show whether a guessed name exists.
+    pub(super) fn visible(&self, folder: &Folder, path: &RelPath) -> RelPath {
+        let service = self.service_around(path);
+        let data_depth = service.map_or(usize::MAX, |directory| directory.names().count());
+        let mut is_barred = false;
+        let mut existing = 0;
+        for found in along(folder, path) {
+            if found.kind == Kind::Directory {
+                // The user reaches its own directory in a service through a mount.
+                let is_way_in = existing >= data_depth && found.owner.uid == self.user.uid;
+                is_barred = !is_way_in && (is_barred || !self.user.may_search(&found));
+            }
+            existing += 1;
+        }
+        if is_barred {
+            // The status shows the directories of services to everybody.
+            return service.cloned().unwrap_or_else(RelPath::root);
+        }
+        // The top has no name, so this ends with the first name that is missing. It may arrive as a private directory.
+        RelPath::root().join_all(path.names().take(existing))
+    }
+}
+
+/// A search for a place that gives a user its right. It goes level by level, since a user's directory is seldom deep.
 #[derive(Debug)]
 pub(super) struct WriteSearch {
-    pub(super) user: LocalUser,
+    pub(super) applicant: Applicant,
     unlisted: VecDeque<(RelPath, WayIn)>,
+    /// The directories of services, each of which is searched when nothing else is left.
+    unsearched_services: Vec<RelPath>,
     current: Option<(Dir, Listing, WayIn)>,
 }
 
 impl WriteSearch {
-    pub(super) fn new(folder: &Folder, user: LocalUser) -> Self {
-        let way = top(folder).and_then(|top| user.enter(&top, WayIn::Open));
-        let unlisted = way.map(|way| (RelPath::root(), way)).into_iter().collect();
-        Self { user, unlisted, current: None }
+    pub(super) fn new(folder: &Folder, applicant: Applicant) -> Self {
+        let way = match applicant.purpose {
+            Purpose::Barrier => top(folder).and_then(|top| applicant.user.enter(&top, WayIn::Open)),
+            Purpose::Job => None,
+        };
+        Self {
+            unlisted: way.map(|way| (RelPath::root(), way)).into_iter().collect(),
+            unsearched_services: applicant.services.clone(),
+            current: None,
+            applicant,
+        }
+    }
+
+    fn next_directory(&mut self) -> Option<(RelPath, WayIn)> {
+        let service = || Some((self.unsearched_services.pop()?, WayIn::ThroughMount));
+        self.unlisted.pop_front().or_else(service)
     }
 
     /// Does a bounded part of the search.
     pub(super) fn step(&mut self, folder: &Folder) -> SearchStep {
         for _ in 0..STEP_ENTRIES {
             let Some((dir, listing, above)) = &mut self.current else {
-                let Some((path, way)) = self.unlisted.pop_front() else {
+                let Some((path, way)) = self.next_directory() else {
                     return SearchStep::Nowhere;
                 };
                 let listed = folder.dir(&path).and_then(|dir| Ok((dir.list()?, dir)));
@@ -51,42 +136,15 @@ impl WriteSearch {
                 continue;
             };
             let Some(found) = entry(dir, &listed.name) else { continue };
-            if self.user.may_write(&found, *above) {
+            if self.applicant.user.may_write(&found, *above) {
                 return SearchStep::Found(dir.path().join(&listed.name));
             }
-            if let Some(way) = self.user.enter(&found, *above) {
+            if let Some(way) = self.applicant.user.enter(&found, *above) {
                 self.unlisted.push_back((dir.path().join(&listed.name), way));
             }
         }
         SearchStep::Unfinished
     }
-}
-
-/// Whether the user may write at this path, or in a directory above it.
-pub(super) fn may_write_along(folder: &Folder, user: &LocalUser, path: &RelPath) -> bool {
-    let mut above = WayIn::Open;
-    for found in along(folder, path) {
-        if user.may_write(&found, above) {
-            return true;
-        }
-        let Some(way) = user.enter(&found, above) else { return false };
-        above = way;
-    }
-    false
-}
-
-/// The path that a user's flush or wait for `path` is about. It includes `path`, and has only names that the user
-/// can look up: otherwise the answer would show whether a guessed name exists.
-pub(super) fn visible(folder: &Folder, user: &LocalUser, path: &RelPath) -> RelPath {
-    let mut existing = 0;
-    for found in along(folder, path) {
-        if found.kind == Kind::Directory && !user.may_search(&found) {
-            return RelPath::root();
-        }
-        existing += 1;
-    }
-    // The top has no name, so this ends with the first name that is missing. It may arrive as a private directory.
-    RelPath::root().join_all(path.names().take(existing))
 }
 
 /// The top of the folder and the entries on the way to a path, as far as they exist.
@@ -138,8 +196,9 @@ mod tests {
 
     use super::*;
 
-    fn stranger() -> LocalUser {
-        LocalUser { uid: 3_999_999_999, groups: Vec::new() }
+    fn stranger() -> Applicant {
+        let user = LocalUser { uid: 3_999_999_999, groups: Vec::new() };
+        Applicant { user, purpose: Purpose::Barrier, services: vec![path("private/service")] }
     }
 
     fn path(text: &str) -> RelPath {
@@ -171,11 +230,11 @@ mod tests {
             symlink("/tmp", top.path().join(number.to_string())).unwrap();
         }
         assert_eq!(search(&folder), (SearchStep::Nowhere, 1));
-        assert!(!may_write_along(&folder, &stranger(), &path("private/tmp")));
+        assert!(!stranger().has_place(&folder, &path("private/tmp")));
         fs::write(top.path().join("a/log"), "").unwrap();
         fs::set_permissions(top.path().join("a/log"), fs::Permissions::from_mode(0o666)).unwrap();
         assert_eq!(search(&folder).0, SearchStep::Found(path("a/log")));
-        assert!(may_write_along(&folder, &stranger(), &path("a/log")));
+        assert!(stranger().has_place(&folder, &path("a/log")));
     }
 
     #[test]
@@ -188,9 +247,10 @@ mod tests {
             ("private", ""),
             ("private/is", ""),
             ("private/is-not", ""),
+            ("private/service/guess", "private/service"),
             ("", ""),
         ] {
-            assert_eq!(visible(&folder, &stranger(), &path(asked)), path(used), "{asked}");
+            assert_eq!(stranger().visible(&folder, &path(asked)), path(used), "{asked}");
         }
     }
 }

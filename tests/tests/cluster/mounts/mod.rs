@@ -18,7 +18,7 @@ fn volume_on(directory: &Path) -> SmallDisk {
 }
 
 /// Mounts a file or directory on another one, until the result is dropped.
-fn bind(source: &Path, point: &Path) -> SmallDisk {
+pub(crate) fn bind(source: &Path, point: &Path) -> SmallDisk {
     SmallDisk::mounted(point, "mount", &["--bind", source.to_str().unwrap()])
 }
 

@@ -6,3 +6,4 @@ mod peers;
 pub(crate) mod rights;
 mod sandbox;
 pub(crate) mod secrets;
+mod service_accounts;

@@ -10,11 +10,11 @@ use pickbox_tests::cluster::{Cluster, tool_program};
 use pickbox_tests::needs::{ROOT, lacks};
 
 /// The user `web`, in the group `uploads`.
-const WEB: u32 = 4001;
+pub(super) const WEB: u32 = 4001;
 /// The user `watcher`, and the user `admin`.
 const WATCHER: u32 = 4002;
 pub(crate) const ADMIN: u32 = 4003;
-const NOBODY: u32 = 65534;
+pub(super) const NOBODY: u32 = 65534;
 const UPLOADS: u32 = 5001;
 
 /// Replaces /etc/group of the daemons as `usermod` does: by a rename.
