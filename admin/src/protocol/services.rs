@@ -70,6 +70,11 @@ fn parse_change(json: &[u8]) -> Result<ServiceChange, Refusal> {
         {
             Err(bad(format!("maintenance lasts at most {} s", MAINTENANCE_MAX.as_secs())))
         }
+        ServiceAction::Settings(it)
+            if it.trees.keys().any(|path| path.contains(char::is_control)) =>
+        {
+            Err(bad("a path of the settings has a control character"))
+        }
         ServiceAction::Attributes(_) => {
             Err(bad("only the daemon reports the attributes of a service"))
         }

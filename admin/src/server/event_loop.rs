@@ -14,6 +14,7 @@ use crossbeam_channel::{Receiver, Sender, bounded};
 use mio::{Events, Interest, Poll, Token, Waker};
 use pickbox_raft::clock;
 use pickbox_types::files::{DraftId, FileAnswer};
+use pickbox_types::services::ListedService;
 
 use crate::http::{self, HTTP_FIRST, Sites};
 use crate::protocol::answer;
@@ -331,6 +332,9 @@ impl Admin {
                     Err(self.gate.deny(connection, share.word, share.need, now))
                 }
                 (Err(refusal), Some(_)) => Err(nameless::without_names(refusal)),
+                (Ok(Reply::Services(all)), _) if !caller.is_trusted() => Ok(Reply::Services(
+                    all.into_iter().map(ListedService::without_settings).collect(),
+                )),
                 (Ok(Reply::Status(report)), _) if !caller.may(Need::Read) => {
                     Ok(Reply::Status(Box::new(report.without_names())))
                 }

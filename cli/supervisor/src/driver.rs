@@ -45,7 +45,9 @@ use crate::machine::{
 use crate::pausing::{CommandCgroup, CutOptions, DataPlace, Pauser};
 use crate::readers::ReaderDeclaration;
 use crate::service::Service;
+use crate::settings::SettingsWatch;
 use crate::signals::SignalInbox;
+use crate::unit::Unit;
 
 /// The time from the stop timeout to the exit: for killing the service, the last flush, and the release of the lock.
 const AFTER_STOP: Duration = Duration::from_mins(3);
@@ -106,6 +108,9 @@ pub fn supervise(
         sent: None,
         signals: SignalInbox::open().map_err(CliError::local("Cannot receive signals"))?,
     };
+    let noted = driver.service.unit().and_then(Unit::note_name);
+    let watch = |name| SettingsWatch::start(driver.directory.clone(), name, &assignment.node);
+    let _settings = noted.map(watch).transpose()?;
     let (mut supervisor, mut action) = Supervisor::start(assignment.clone());
     let manager = Notifier::from_environment();
     loop {

@@ -27,6 +27,7 @@ mod queue_place;
 mod readers;
 mod reaper;
 mod service;
+pub mod settings;
 mod signals;
 pub mod stop_order;
 mod terminal;

@@ -103,6 +103,11 @@ impl Unit {
         &self.name
     }
 
+    /// The name of the note that this supervisor follows, if `pickbox service add` can have written one.
+    pub(crate) fn note_name(&self) -> Option<&str> {
+        self.name.strip_suffix(".service").filter(|_| self.has_packaged_supervisor())
+    }
+
     pub(crate) fn layout(&self) -> &ServiceLayout {
         &self.layout
     }
@@ -156,8 +161,7 @@ impl Unit {
     }
 
     fn read_layout(&self) -> ServiceLayout {
-        let name = self.name.strip_suffix(".service").filter(|_| self.has_packaged_supervisor());
-        name.map(|it| ServiceLayout::read(&Host::real(), it)).unwrap_or_default()
+        self.note_name().map(|it| ServiceLayout::read(&Host::real(), it)).unwrap_or_default()
     }
 
     fn find_members(&mut self) -> Result<(), CliError> {

@@ -33,7 +33,7 @@ const RULES_FORMAT: u16 = 10;
 const SERVICES_FORMAT: u16 = 12;
 /// The first format whose state row has their parts and notices.
 const PARTS_FORMAT: u16 = 13;
-/// The first format whose state row has their reports on attributes, and their maintenance.
+/// The first format whose state row has their reports on attributes and settings, and their maintenance.
 const ATTRIBUTES_FORMAT: u16 = 14;
 
 /// The number of records by kind.
@@ -217,6 +217,7 @@ impl State {
             if self.format >= ATTRIBUTES_FORMAT {
                 row.extend(encode(&self.services.attributes())?);
                 row.extend(encode(self.services.maintenances())?);
+                row.extend(encode(&self.services.settings())?);
             }
             if self.mirrors_hash.is_some() {
                 row.extend(encode(self.mirrors.as_ref())?);
@@ -263,6 +264,10 @@ impl State {
                 (maintenances, rest) =
                     postcard::take_from_bytes(rest).map_err(|_| IndexError::Corrupt(WHAT))?;
                 state.services.set_maintenances(maintenances);
+                let settings;
+                (settings, rest) =
+                    postcard::take_from_bytes(rest).map_err(|_| IndexError::Corrupt(WHAT))?;
+                state.services.set_settings(settings);
             }
             if !rest.is_empty() {
                 state.set_mirrors(decode(rest, WHAT)?)?;

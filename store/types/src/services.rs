@@ -9,6 +9,7 @@ mod maintenance;
 mod parts;
 mod readers;
 mod record;
+mod settings;
 mod takeover;
 #[cfg(test)]
 mod tests;
@@ -37,6 +38,10 @@ pub use self::readers::Readers;
 pub use self::record::{
     CutRun, HostTrouble, MoveFailure, ServiceOrder, ServiceRecord, ServiceState, Turn, TurnEnd,
     TurnPhase,
+};
+pub use self::settings::{
+    DifferenceKind, Fingerprint, SETTINGS_NAMES_MAX, SETTINGS_TAGS_MAX, SettingsDifference,
+    SettingsFinding, SettingsHints, SettingsReports,
 };
 pub use self::takeover::Takeover;
 
@@ -109,6 +114,20 @@ impl Services {
     pub fn set_attributes(&mut self, all: BTreeMap<RelPath, AttributeReports>) {
         for (directory, reports) in all {
             self.1.entry(directory).or_default().attributes = reports;
+        }
+    }
+
+    /// The reports on settings of the services that have any, by directory.
+    #[must_use]
+    pub fn settings(&self) -> BTreeMap<&RelPath, &SettingsReports> {
+        let all = self.1.iter().map(|(directory, it)| (directory, &it.settings));
+        all.filter(|(_, it)| **it != SettingsReports::default()).collect()
+    }
+
+    /// Completes details that were decoded.
+    pub fn set_settings(&mut self, all: BTreeMap<RelPath, SettingsReports>) {
+        for (directory, reports) in all {
+            self.1.entry(directory).or_default().settings = reports;
         }
     }
 
@@ -197,8 +216,8 @@ impl Services {
     #[must_use]
     pub fn fits(&self) -> bool {
         // No details and no reports must take no room, or this would differ from former versions. Each count is one byte.
-        postcard::to_allocvec(&(self, &self.1, self.attributes(), &self.2))
-            .is_ok_and(|it| it.len() <= SERVICES_BYTES_MAX + 3)
+        postcard::to_allocvec(&(self, &self.1, self.attributes(), &self.2, self.settings()))
+            .is_ok_and(|it| it.len() <= SERVICES_BYTES_MAX + 4)
     }
 
     /// Takes up changed rules: a claim begins a turn, and a service ends with its rule.
@@ -277,6 +296,7 @@ impl Services {
             details.notices.retain(|node, _| matches!(fate(node), HostFate::Stays));
             details.conditions.retain(|node, _| matches!(fate(node), HostFate::Stays));
             details.attributes.leave(|node| fate(node) != HostFate::Stays);
+            details.settings.forget(|node| fate(node) != HostFate::Stays);
         }
         self.trim();
     }
@@ -306,7 +326,7 @@ impl Services {
         let record = record.ok_or(ServiceRefusal::NoSuchService)?;
         record.apply(action, entry)?;
         record.name = record.name.take().or_else(|| name.cloned());
-        if action.level() == Level::DEFAULTS {
+        if action.level() == Level::DEFAULTS || matches!(action, ServiceAction::Settings(_)) {
             self.change_details(change, entry.node)?;
         }
         if let ServiceAction::Maintain(step) = action {
@@ -330,6 +350,9 @@ impl Services {
             }
             ServiceAction::Condition(it) => {
                 details.conditions.insert(node.to_owned(), HostCondition::clone(it));
+            }
+            ServiceAction::Settings(it) => {
+                details.settings.report(node, SettingsFinding::clone(it));
             }
             _ => _ = details.notices.remove(node),
         }
@@ -393,6 +416,10 @@ impl Services {
     fn trim(&mut self) {
         self.drop_outdated();
         if !self.fits() {
+            self.1.values_mut().for_each(|it| it.settings.drop_hints());
+        }
+        if !self.fits() {
+            self.1.values_mut().for_each(|it| it.settings = SettingsReports::default());
             self.1.values_mut().for_each(|it| it.notices.clear());
             self.1.values_mut().for_each(|it| it.turns.clear());
             self.1.values_mut().for_each(|it| it.attributes = AttributeReports::default());

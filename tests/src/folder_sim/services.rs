@@ -48,7 +48,10 @@ const RAISE: &str = "service: a raise of the level";
 pub(super) fn kinds() -> impl Iterator<Item = &'static str> {
     let incidents =
         HINDRANCES.into_iter().chain(INTERRUPTIONS).chain(ailments::AILMENTS).map(|(kind, _)| kind);
-    incidents.chain([RAISE, attributes::KIND]).chain(ledger::KINDS).chain(cuts::kinds())
+    incidents
+        .chain([RAISE, attributes::KIND, ailments::OTHER_SETTINGS])
+        .chain(ledger::KINDS)
+        .chain(cuts::kinds())
 }
 
 fn directory() -> RelPath {

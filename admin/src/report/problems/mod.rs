@@ -9,6 +9,7 @@ mod hooks;
 mod members;
 mod mirrors;
 mod services;
+mod settings;
 mod summary;
 
 use std::fmt;
@@ -22,6 +23,7 @@ pub(super) use self::members::of_members;
 pub use self::mirrors::of_mirrors;
 pub use self::services::of_supervisors;
 pub(super) use self::services::{is_explained, of_absent_host, of_service};
+pub use self::settings::{difference_words, trees_words};
 
 /// Something that needs attention. Daemons up to 0.3.0 send only the first three fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

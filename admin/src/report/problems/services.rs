@@ -12,6 +12,7 @@ use pickbox_types::terminal::shell_word;
 use pickbox_types::writers::WriterStatus;
 
 use super::attributes::of_attributes;
+use super::settings::of_settings;
 use super::{Problem, ProblemKind};
 use crate::report::node_report::{NodeReport, Reached};
 use crate::report::service_words::{addresses_words, trouble_words, turn_words};
@@ -59,6 +60,9 @@ pub fn of_supervisors(
         let mut found = of_notices(report, &directory, details);
         if let Some(status) = report.writers.iter_mut().find(|it| it.directory == directory) {
             found.extend(of_addresses(status, details));
+            let settings = of_settings(status, details, &found);
+            found.extend(settings.problems);
+            report.notices.extend(settings.notices);
             found.extend(of_attributes(path, &status.label(), &details.attributes));
             let runs = matches!(status.state, Some(ServiceState::Starting | ServiceState::Running));
             if runs && details.ailment().is_some_and(|(_, it)| it.is_failure) {

@@ -101,6 +101,11 @@ impl StatusReport {
                 "See which, then remove them or accept their loss",
                 Here("pickbox status"),
             ),
+            _ if problem.text.starts_with(super::settings::BEGINNING) => (
+                "The settings of service {service} differ",
+                "See which, then make them equal",
+                Here("pickbox service list"),
+            ),
             // Only the writer's daemon knows this cause, and its alarms have no directory.
             _ if problem.kind == Kind::ServiceOpenFile && problem.directory.is_none() => (
                 "Cuts override the rule open=skip",

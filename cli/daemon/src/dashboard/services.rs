@@ -33,5 +33,7 @@ pub(super) fn briefs(daemon: SocketAddr, status: &StatusReport, rights: Rights) 
 pub(super) fn list(daemon: SocketAddr) -> Result<Value, CliError> {
     let takeover = |it: &Takeover| json!({ "from": it.from, "to": it.to, "cut_ms": it.cut_ms, "cause": takeover_cause(it) });
     let story = |it: &ListedService| json!({ "service": it, "takeovers": it.takeovers().iter().map(takeover).collect::<Value>() });
-    Ok(fetch_listed(&daemon.into(), Freshness::Local)?.iter().map(story).collect())
+    // The daemon asks with its own rights, which its user may lack.
+    let all = fetch_listed(&daemon.into(), Freshness::Local)?.into_iter();
+    Ok(all.map(|it| story(&it.without_settings())).collect())
 }

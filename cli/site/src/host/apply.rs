@@ -9,6 +9,7 @@ use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::advice::Adviser;
 use pickbox_client::{folder_around, physical};
 use pickbox_hooks::registry::HookRegistry;
+use pickbox_host::Host;
 use pickbox_host::exit::CliError;
 use pickbox_host::files;
 use pickbox_host::text::{duration, question};
@@ -17,13 +18,17 @@ use pickbox_raft::terminal::shell_path;
 use pickbox_raft::token::Token;
 use pickbox_setup::for_hosts::HostFlags;
 
+use super::archive::Archive;
+use super::differences::{Differences, Scope};
 use super::entry::{Entry, FolderEntry};
 use super::file::HostSetup;
 use super::plan;
 use super::programs::{SavedProgram, is_running};
 use super::rules::SavedRules;
 use super::steps::{Application, Step};
+use super::unpack::{BACKUPS, Unpacking};
 use crate::folder_tokens::FolderTokens;
+use crate::service::SavedService;
 use pickbox_host::steps::Transcript;
 
 const TIMEOUT: Duration = Duration::from_hours(1);
@@ -36,14 +41,19 @@ const OTHERS_WRITE: u32 = 0o002;
 
 /// Apply a setup that `pickbox host save` has written. The command checks that this host has the programs, the
 /// accounts and the files outside the folders that the setup needs. Then it prints its plan, and asks. It succeeds
-/// only when the host can do its job, and is safe to repeat. The rules of a running cluster are never changed.
+/// only when the host can do its job, and is safe to repeat. The rules of a running cluster are never changed. With
+/// only --archive, it makes the --settings of this host's services equal to those of the saved host.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "apply")]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub(super) struct ApplySetup {
     /// the saved setup
     #[argh(positional)]
-    file: PathBuf,
+    file: Option<PathBuf>,
+    /// make the --settings of the services equal to those in this archive of `pickbox host save`: further files are
+    /// deleted, and the former ones are kept in /var/backups. With a saved setup, also unpack the other files that it lists
+    #[argh(option, arg_name = "file")]
+    archive: Option<PathBuf>,
     /// join with the tokens in this file (- for standard input), from `pickbox token create --all-folders`; can be repeated
     #[argh(option, arg_name = "file")]
     token_file: Vec<PathBuf>,
@@ -85,22 +95,128 @@ impl ApplySetup {
                     .to_owned(),
             ));
         }
-        let (setup, tokens) = (HostSetup::read(&self.file)?, FolderTokens::read(&self.token_file)?);
+        let mut transcript =
+            Transcript { is_json: self.json, dry_run: self.dry_run, ..Transcript::default() };
+        match (&self.file, &self.archive) {
+            (Some(file), _) => self.apply_setup(file, &mut transcript)?,
+            (None, Some(archive)) => self.apply_settings(archive, &mut transcript)?,
+            (None, None) => {
+                return Err(CliError::Usage(
+                    "Pass the saved setup, or --archive for only the settings of the services."
+                        .to_owned(),
+                ));
+            }
+        }
+        transcript.finish()
+    }
+
+    fn apply_settings(&self, archive: &Path, transcript: &mut Transcript) -> Result<(), CliError> {
+        let joins = !self.token_file.is_empty() || self.node_id.is_some() || self.host.is_some();
+        if joins || self.bootstrap || self.merge || self.discard_local {
+            return Err(CliError::Usage(
+                "Without a saved setup, no folder is set up. Pass that file too, or only --archive.".to_owned(),
+            ));
+        }
+        let _lock = lock()?;
+        let services = SavedService::all()?;
+        let scope = Scope::of(&services, None);
+        if scope.trees.is_empty() {
+            return Err(CliError::Cluster(
+                "No service of this host has --settings, so nothing was changed. Add the service first, or pass the \
+                 saved setup too."
+                    .to_owned(),
+            ));
+        }
+        if !self.unpack(archive, &scope, transcript)? {
+            transcript.result("Nothing to change.".to_owned());
+        } else if !self.dry_run {
+            transcript.result(
+                "The settings are equal to the saved ones. If a service runs on this host, reload its programs, or \
+                 stop and start it."
+                    .to_owned(),
+            );
+        }
+        Ok(())
+    }
+
+    /// Shows how this host differs from the archive, and ends that. Returns whether it differed.
+    fn unpack(
+        &self,
+        path: &Path,
+        scope: &Scope,
+        transcript: &mut Transcript,
+    ) -> Result<bool, CliError> {
+        let archive = Archive::read(path)?;
+        let Differences { targets, lacking } = Differences::find(scope, &archive)?;
+        if !lacking.is_empty() {
+            let text = format!(
+                "{} does not have these settings as a whole: {}. Save it with this version, on a host that has their \
+                 service. Files of packages and of one machine are never packed.",
+                shell_path(path),
+                lacking.iter().map(shell_path).collect::<Vec<_>>().join(", ")
+            );
+            if self.file.is_none() && lacking.len() == scope.trees.len() {
+                return Err(CliError::Cluster(format!("Nothing was changed. {text}")));
+            }
+            transcript.warn(text);
+        }
+        if targets.is_empty() {
+            return Ok(false);
+        }
+        let plan = targets.iter().flat_map(|it| it.descriptions(&archive)).collect();
+        let unpacking = Unpacking::new(&archive, targets)?;
+        transcript.plan("Plan for the files of this host", plan);
+        self.confirm(&scope.exceptions.replicated)?;
+        if self.dry_run {
+            return Ok(true);
+        }
+        let kept = unpacking.keep_former(Path::new(BACKUPS))?;
+        let kept = kept.map(|it| format!("The former files are kept in {}.", shell_path(it)));
+        unpacking.make_equal().map_err(|error| {
+            let kept = kept.as_ref().map(|it| format!(" {it}")).unwrap_or_default();
+            CliError::Cluster(format!("{error}\nFix the cause, and repeat this command.{kept}"))
+        })?;
+        if let Some(kept) = kept {
+            transcript.result(kept);
+        }
+        Ok(true)
+    }
+
+    fn apply_setup(&self, file: &Path, transcript: &mut Transcript) -> Result<(), CliError> {
+        let (setup, tokens) = (HostSetup::read(file)?, FolderTokens::read(&self.token_file)?);
         let (_lock, registry) = (lock()?, HookRegistry::open()?);
+        // A service whose adding was interrupted is in the file too.
+        let scope = || Scope::of(&SavedService::all().unwrap_or_default(), Some(&setup));
+        let unpack = |archive| self.unpack(archive, &scope(), transcript);
+        let has_unpacked = self.archive.as_deref().map_or(Ok(false), unpack)?;
+        if has_unpacked && self.dry_run {
+            transcript.result(
+                "The rest is checked and planned when these files are in place.".to_owned(),
+            );
+            return Ok(());
+        } else if has_unpacked {
+            // Units may be among them. A host without systemd has none.
+            let _ = Host::real().systemctl(&["daemon-reload"]);
+        }
         let flags = HostFlags {
             node_id: self.node_id.clone(),
             host: self.host.clone(),
             merge: self.merge,
             discard_local: self.discard_local,
         };
-        let folders = self.checked_folders(&setup, &tokens, &flags)?;
+        let folders = self.checked_folders(&setup, &tokens, &flags).map_err(|obstacles| {
+            CliError::Cluster(format!(
+                "This host is not ready for the setup, so nothing{} was changed:\n  {}\nIf it should differ from the saved host, edit {}.",
+                if has_unpacked { " but those files" } else { "" },
+                obstacles.join("\n  "),
+                shell_path(file)
+            ))
+        })?;
         let steps = plan::steps(&setup, &folders, &registry, self.bootstrap)?;
-        let mut transcript =
-            Transcript { is_json: self.json, dry_run: self.dry_run, ..Transcript::default() };
         if steps.iter().any(Step::changes_host) {
             transcript.plan("Plan for this host", steps.iter().map(Step::description).collect());
-            self.confirm(&setup)?;
-        } else {
+            self.confirm(&setup.tops())?;
+        } else if !has_unpacked {
             transcript.result("Nothing to change.".to_owned());
         }
         let mut application =
@@ -117,16 +233,16 @@ impl ApplySetup {
                     .to_owned(),
             );
         }
-        transcript.finish()
+        Ok(())
     }
 
-    /// How each folder comes to this host, if the whole setup passes its checks.
+    /// How each folder comes to this host, or else all that keeps the host from getting the setup.
     fn checked_folders<'a>(
         &self,
         setup: &'a HostSetup,
         tokens: &'a FolderTokens,
         flags: &'a HostFlags,
-    ) -> Result<Vec<FolderEntry<'a>>, CliError> {
+    ) -> Result<Vec<FolderEntry<'a>>, Vec<String>> {
         let (mut folders, mut obstacles) = (Vec::<FolderEntry<'a>>::new(), Vec::new());
         for saved in &setup.folders {
             let (token, top) = (tokens.find(&saved.cluster, &saved.path), shell_path(&saved.path));
@@ -143,22 +259,17 @@ impl ApplySetup {
             }
         }
         obstacles.extend(plan::obstacles(setup, &folders));
-        if obstacles.is_empty() {
-            return Ok(folders);
-        }
-        Err(CliError::Cluster(format!(
-            "This host is not ready for the setup, so nothing was changed:\n  {}\nIf it should differ from the saved host, edit {}.",
-            obstacles.join("\n  "),
-            shell_path(&self.file)
-        )))
+        if obstacles.is_empty() { Ok(folders) } else { Err(obstacles) }
     }
 
-    fn confirm(&self, setup: &HostSetup) -> Result<(), CliError> {
-        let file = physical(&std::path::absolute(&self.file).unwrap_or_default());
-        let is_shared =
+    /// Other hosts can change what is in the `replicated` directories.
+    fn confirm(&self, replicated: &[PathBuf]) -> Result<(), CliError> {
+        let is_shared = self.file.iter().chain(&self.archive).any(|file| {
+            let file = physical(&std::path::absolute(file).unwrap_or_default());
             file.metadata().is_ok_and(|it| it.is_file() && it.mode() & OTHERS_WRITE != 0)
                 || folder_around(&file).is_some()
-                || setup.tops().iter().any(|top| file.starts_with(physical(top)));
+                || replicated.iter().any(|top| file.starts_with(physical(top)))
+        });
         let text = if self.dry_run || self.yes && !is_shared {
             return Ok(());
         } else if self.yes {

@@ -61,7 +61,7 @@ pub(super) fn account_field(database: &str, key: &str, field: usize) -> Option<S
         .map(str::to_owned)
 }
 
-fn account_number(database: &str, name: &str) -> Result<u32, CliError> {
+pub(super) fn account_number(database: &str, name: &str) -> Result<u32, CliError> {
     let number = name.parse().ok().or_else(|| account_field(database, name, 2)?.parse().ok());
     let kind = if database == "group" { "group" } else { "user" };
     number.ok_or_else(|| {

@@ -23,7 +23,7 @@ const FORMAT: u32 = 1;
 const BYTES_MAX: u64 = 16 * 1024 * 1024;
 const HEAD: &str = "\
 # The setup of a host, written by `pickbox host save`. You can edit it before you run `pickbox host apply`.
-# It has no key or token. The outside files that it lists are not in it: bring them to the new host first.
+# It has no key or token. The outside files that it lists are not in it: pass their archive to --archive.
 ";
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]

@@ -1,9 +1,12 @@
 //! `pickbox host`: saves the setup of a host, and applies it to another one.
 //!
 //! `save` writes a `file`. `apply` makes a `plan` from that and from the state of its host, and performs its `steps`. They
-//! use the code of `setup`, `hook add` and `service add`, and each is safe to repeat.
+//! use the code of `setup`, `hook add` and `service add`, and each is safe to repeat. Before that, it finds the `differences`
+//! from an `archive` of the outside files, and `unpack` ends them.
 
 mod apply;
+mod archive;
+mod differences;
 mod directories;
 mod entry;
 mod file;
@@ -14,6 +17,7 @@ mod programs;
 mod rules;
 mod save;
 mod steps;
+mod unpack;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_host::exit::{CliError, Exit};

@@ -1,24 +1,20 @@
-//! The files outside the folders that commands name, and an archive of them.
+//! The files outside the folders that commands name.
 
 use std::collections::BTreeSet;
-use std::io;
-use std::os::unix::fs::MetadataExt;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 use pickbox_client::physical;
 use pickbox_host::exit::CliError;
-use pickbox_host::files::{self, Directory, PRIVATE_FILE};
+use pickbox_host::files::{self, Directory};
 use pickbox_raft::terminal::shell_path;
-use tar::{Builder, Header};
-
-use super::directories::account_field;
+use pickbox_supervisor::settings::{BYTES_MAX, ENTRIES_MAX};
 
 /// A new host makes its own files in these directories (file-hierarchy(7)).
 const VOLATILE: [&str; 6] = ["/dev", "/proc", "/run", "/sys", "/var/cache", "/var/log"];
 /// Packages install the files in these, except below `/usr/local`.
 const PACKAGED: [&str; 4] = ["/usr", "/bin", "/sbin", "/lib"];
 /// These describe one machine. Unpacked on another, they would keep it from booting, or make it a clone.
-const OF_MACHINE: [&str; 13] = [
+pub(super) const OF_MACHINE: [&str; 13] = [
     "/etc/crypttab",
     "/etc/fstab",
     "/etc/group",
@@ -35,10 +31,6 @@ const OF_MACHINE: [&str; 13] = [
 ];
 /// How many shells within shells are looked into.
 const DEPTH_MAX: usize = 3;
-/// The limits for each path of `service add --settings`. The archive is built in memory.
-const SETTINGS_MAX: usize = 20_000;
-const SETTINGS_BYTES_MAX: u64 = 256 << 20;
-const OTHERS_ENTER: u32 = 0o001;
 
 /// The absolute paths in a word of a command. The word may be a line for a shell, or a flag with its value. Files that a
 /// shell writes to are left out.
@@ -90,9 +82,9 @@ pub(super) fn settings_in(top: &Path) -> Result<Vec<PathBuf>, CliError> {
         }
         bytes += entry.len();
         found.extend((entry.is_dir() || entry.is_file() || entry.is_symlink()).then_some(path));
-        if found.len() > SETTINGS_MAX || bytes > SETTINGS_BYTES_MAX {
+        if found.len() > ENTRIES_MAX || bytes > BYTES_MAX {
             return Err(CliError::Cluster(format!(
-                "{} has more than {SETTINGS_MAX} entries or 256 MiB, which is too much for settings. Move the rest away.",
+                "{} has more than {ENTRIES_MAX} entries or 256 MiB, which is too much for settings. Move the rest away.",
                 shell_path(top)
             )));
         }
@@ -115,70 +107,9 @@ pub(super) fn can_be_packed(path: &Path) -> bool {
     can_be_copied(path) && files::resolve(path.parent().unwrap_or(path)).is_ok()
 }
 
-/// Writes a tar archive that only root can read.
-pub(super) fn archive(files: &[&Path], to: &Path) -> Result<(), CliError> {
-    let mut entries = BTreeSet::new();
-    for &file in files {
-        // A secret may be private only through a directory above it.
-        let is_private = |it: &&Path| it.metadata().is_ok_and(|it| it.mode() & OTHERS_ENTER == 0);
-        entries.extend(
-            file.ancestors().filter(|it| it.file_name().is_some()).filter(is_private).chain([file]),
-        );
-    }
-    let mut archive = Builder::new(Vec::new());
-    for path in entries {
-        pack(&mut archive, path)
-            .map_err(CliError::local(format!("Cannot pack {}", shell_path(path))))?;
-    }
-    archive
-        .into_inner()
-        .and_then(|bytes| files::replace(to, &bytes, PRIVATE_FILE))
-        .map_err(CliError::local(format!("Cannot write {}", shell_path(to))))
-}
-
-/// Adds a file, a symlink, or a directory without its contents.
-fn pack(archive: &mut Builder<Vec<u8>>, path: &Path) -> io::Result<()> {
-    let (parent, name) = Directory::around(path)?;
-    let inode = parent.inode(name)?;
-    let (found, mut header) = (inode.metadata()?, Header::new_gnu());
-    header.set_metadata(&found);
-    // The accounts may have other numbers on a new host. A name that is too long for the format is left out.
-    let account = |database, number: u32| account_field(database, &number.to_string(), 0);
-    let _ = header.set_username(&account("passwd", found.uid()).unwrap_or_default());
-    let _ = header.set_groupname(&account("group", found.gid()).unwrap_or_default());
-    let goes_up = path.components().any(|it| it == Component::ParentDir);
-    let path = if goes_up { inode.path() } else { path };
-    let path = path.strip_prefix("/").unwrap_or(path);
-    if found.is_symlink() {
-        return archive.append_link(&mut header, path, inode.target()?);
-    }
-    let bytes = if found.is_dir() { Vec::new() } else { inode.read()? };
-    header.set_size(bytes.len().try_into().map_err(io::Error::other)?);
-    archive.append_data(&mut header, path, bytes.as_slice())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_archive_has_links_as_links_and_the_directory_that_keeps_a_file_private() {
-        let directory = tempfile::tempdir().unwrap();
-        let top = directory.path().canonicalize().unwrap();
-        let [file, link, to] = ["file", "link", "files.tar"].map(|name| top.join(name));
-        Directory::open(&top).unwrap().set_mode(0o700).unwrap();
-        std::fs::write(&file, "text").unwrap();
-        std::os::unix::fs::symlink("file", &link).unwrap();
-        archive(&[&file, &link], &to).unwrap();
-        let mut packed = tar::Archive::new(std::fs::File::open(to).unwrap());
-        let found = packed.entries().unwrap().map(|entry| {
-            let entry = entry.unwrap();
-            let target = entry.link_name().unwrap().map(PathBuf::from);
-            (Path::new("/").join(entry.path().unwrap()), entry.size(), target)
-        });
-        let found: Vec<_> = found.filter(|it| it.0.starts_with(&top)).collect();
-        assert_eq!(found, [(top, 0, None), (file, 4, None), (link, 0, Some("file".into()))]);
-    }
 
     #[test]
     fn inputs_are_found_through_shells_and_flags_but_outputs_are_not() {

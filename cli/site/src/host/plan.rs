@@ -44,7 +44,10 @@ pub(super) fn obstacles(setup: &HostSetup, folders: &[FolderEntry<'_>]) -> Vec<S
         found.extend(lacks.iter().map(|it| format!("hook {}: {it}", hook.name)));
     }
     for service in &setup.services {
-        let mut lacks = lacks(&service.needs, || service.check(&setup.tops()));
+        let is_needed =
+            |file: &&PathBuf| !service.comparison.except.iter().any(|it| file.starts_with(it));
+        let mut lacks =
+            lacks(service.needs.iter().filter(is_needed), || service.check(&setup.tops()));
         let is_restored =
             folders.iter().any(|it| it.saved.path == service.folder && it.entry == Entry::Create);
         if is_restored && open_directory(&service.place()).is_err() {

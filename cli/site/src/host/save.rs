@@ -15,10 +15,11 @@ use pickbox_host::text::output::{say, show, show_json, show_text};
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::problem_kind::ProblemKind;
 
+use super::archive;
 use super::directories::{LocalDirectory, Ownership, ignored_by_name, sample_of};
 use super::file::{HostSetup, SavedFolder};
 use super::hooks::SavedHook;
-use super::outside::{archive, can_be_packed, named_files, settings_in};
+use super::outside::{can_be_packed, named_files, settings_in};
 use super::programs::SavedProgram;
 use super::rules::SavedRules;
 use crate::installed_folder::InstalledFolder;
@@ -33,8 +34,8 @@ pub(super) struct SaveSetup {
     /// write to this file, which only root can read, instead of to standard output
     #[argh(option, short = 'o', arg_name = "file")]
     output: Option<PathBuf>,
-    /// also pack the needed files from outside the folders into this tar archive, except those of packages. They may
-    /// contain secrets
+    /// also pack the needed files from outside the folders into this tar archive, except those of packages. It has
+    /// the --settings of the services, and only root can read it
     #[argh(option, arg_name = "file")]
     archive: Option<PathBuf>,
     /// print the setup as JSON, for programs that inspect it
@@ -61,7 +62,8 @@ impl SaveSetup {
         let (files, others): (Vec<_>, Vec<_>) =
             setup.outside_files().into_iter().partition(|it| can_be_packed(it));
         if let Some(to) = &packed {
-            archive(&files, to)?;
+            let settings = setup.services.iter().flat_map(|it| &it.parts.settings);
+            archive::write(&files, &settings.map(Path::new).collect(), to)?;
         }
         if let Some(to) = &output {
             files::replace(to, text.as_bytes(), PRIVATE_FILE)
@@ -75,7 +77,10 @@ impl SaveSetup {
         let title = packed.map_or(
             "A new host needs these files, which --archive FILE packs".to_owned(),
             |it| {
-                format!("These files are in {}, to be unpacked in / on a new host", shell_path(it))
+                format!(
+                    "These files are in {}, for `pickbox host apply --archive` on another host",
+                    shell_path(it)
+                )
             },
         );
         let others = listed(

@@ -9,7 +9,7 @@ use pickbox_client::ask::fetch_status;
 use pickbox_client::services::{change_service, fetch_listed, fetch_service};
 use pickbox_host::exit::CliError;
 use pickbox_host::text::duration;
-use pickbox_host::text::output::{show_json, show_text};
+use pickbox_host::text::output::{say, show_json, show_text};
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::requests::Freshness;
@@ -152,6 +152,17 @@ impl FoundService {
 
     /// Moves the service, and waits until it runs on the node.
     pub(super) fn move_to(&self, node: &str, timeout: Duration) -> Result<ServiceRecord, CliError> {
+        let warn = |text: &String| say(format_args!("Warning: {text}"));
+        let warning = self.settings_warning(node).inspect(warn);
+        let moved = self.carry_out_move(node, timeout);
+        // A change just before the move may have been reported only since.
+        if warning.is_none() {
+            self.settings_warning(node).inspect(warn);
+        }
+        moved
+    }
+
+    fn carry_out_move(&self, node: &str, timeout: Duration) -> Result<ServiceRecord, CliError> {
         let until = after(timeout);
         self.refuse_own_job()?;
         self.require_obedience()?;

@@ -7,9 +7,11 @@ use pickbox_admin::status::MemberRole;
 use pickbox_admin::{Code, StatusReport};
 use pickbox_client::Session;
 use pickbox_client::ask::fetch_status;
+use pickbox_client::services::fetch_listed;
 use pickbox_host::exit::CliError;
 use pickbox_host::text::output::say;
 use pickbox_raft::terminal::shell_word;
+use pickbox_store::requests::Freshness;
 use pickbox_store::writers::WriterStatus;
 
 use super::control::TIMEOUT;
@@ -42,7 +44,7 @@ pub fn before_departure(target: &Target, node: &str, how: Departure) -> Result<(
         // Nothing moves unless everything can.
         let moves: Vec<_> = own
             .iter()
-            .map(|it| destination(it, member.reached).map(|to| it.service.clone().zip(to)))
+            .map(|it| destination(target, it, member.reached).map(|to| it.service.clone().zip(to)))
             .collect::<Result<_, _>>()?;
         for (record, to) in moves.into_iter().flatten() {
             let verb = if member.reached == Reached::Yes { "runs" } else { "may run" };
@@ -101,21 +103,30 @@ fn recorded(status: &StatusReport, service: &WriterStatus) -> Result<WriterStatu
 }
 
 /// The standby that is best fit to take a service from its writer.
-pub(super) fn successor(service: &WriterStatus) -> Option<&String> {
+pub(super) fn successor<'a>(target: &Target, service: &'a WriterStatus) -> Option<&'a String> {
     let record = service.service.as_ref().filter(|it| it.order.bar().is_none())?;
     let others = service
         .standbys
         .iter()
         .filter(|it| **it != service.writer && record.hosts.contains_key(*it));
-    others.min_by_key(|it| (record.trouble_on(it).is_some(), service.lag_ms.get(*it).copied()))
+    let listed = fetch_listed(target, Freshness::Local).unwrap_or_default();
+    let own = listed.iter().find(|it| it.record.directory == record.directory);
+    let differs = |node| own.is_some_and(|it| it.details.settings.difference_on(node).is_some());
+    others.min_by_key(|it| {
+        (record.trouble_on(it).is_some(), differs(it), service.lag_ms.get(*it).copied())
+    })
 }
 
 /// Where a service has to go before its writer does.
-fn destination(service: &WriterStatus, reached: Reached) -> Result<Option<&String>, CliError> {
+fn destination<'a>(
+    target: &Target,
+    service: &'a WriterStatus,
+    reached: Reached,
+) -> Result<Option<&'a String>, CliError> {
     let (node, name) = (&service.writer, shell_word(service.label()));
     let is_unsent =
         service.service.as_ref().is_some_and(|it| it.unsent().is_some() || it.turns.is_empty());
-    let why = match successor(service) {
+    let why = match successor(target, service) {
         _ if !service.is_running && (!is_unsent || reached != Reached::Yes) => return Ok(None),
         _ if !service.is_running => {
             format!("it has not sent all data of the service {name}. `pickbox status` shows why")

@@ -22,6 +22,8 @@ use pickbox_store::services::Maintenance;
 use pickbox_store::writers::WriterStatus;
 use serde::Serialize;
 
+use super::differences::files_words;
+
 /// List the services in all folders of this host. The list shows where each runs, how far behind its standbys are,
 /// and how its recent runs ended.
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -45,6 +47,8 @@ struct Listed {
     has_check: bool,
     /// Its maintenance, if the writer has confirmed one and its state is known.
     maintenance: Option<Maintenance>,
+    /// How the settings of its hosts differ, with the names of files.
+    differences: Vec<String>,
 }
 
 pub(super) fn run(shared: &SharedFlags) -> Result<(), CliError> {
@@ -98,7 +102,9 @@ fn services_of(session: &Session, shared: &SharedFlags) -> Result<Vec<Listed>, C
         let problems = report.reasons.iter().filter(|it| {
             it.directory.as_ref() == Some(&status.directory) || it.kind == ProblemKind::NoQuorum
         });
+        let differences = own.iter().flat_map(|it| it.details.settings.differences());
         Listed {
+            differences: differences.map(|it| files_words(&it)).collect(),
             name: status.label(),
             folder: session.folder_name(),
             status: status.clone(),
@@ -155,6 +161,9 @@ fn for_people(all: &[Listed]) -> String {
         if let Some(until_ms) = maintenance.and_then(|it| it.until_ms) {
             text.extend([name, " is in maintenance until ", &time_text::local(until_ms), "\n"]);
         }
+    }
+    for Listed { name, differences, .. } in all {
+        text.extend(differences.iter().map(|it| format!("settings of {name}: {it}\n")));
     }
     if turns.len() > 1 {
         text.extend(["\n", &table(&turns)]);

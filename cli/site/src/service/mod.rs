@@ -3,6 +3,7 @@
 mod add;
 mod control;
 mod dependents;
+mod differences;
 mod list;
 mod local;
 mod lookup;

@@ -156,7 +156,9 @@ impl Cluster {
 
     /// Moves a service of this host to a standby. Returns whether it did.
     fn hand_over(&self, service: &WriterStatus, transcript: &mut Transcript) -> bool {
-        let (Some(to), Some(directory)) = (successor(service), directory(service)) else {
+        let (Some(to), Some(directory)) =
+            (successor(&self.node.target, service), directory(service))
+        else {
             return false;
         };
         if service.writer != self.status.node_id {

@@ -157,11 +157,15 @@ fn refuge<'a>(assignment: &Assignment, readings: &'a Readings) -> Option<&'a Str
         let details = readings.details.as_ref();
         details.is_none_or(|it| it.condition_on(node).addresses == assignment.setup.addresses)
     };
-    readings.health.standbys.iter().find(|node| {
+    let differs = |node: &&String| {
+        readings.details.as_ref().is_some_and(|it| it.settings.difference_on(node).is_some())
+    };
+    let able = readings.health.standbys.iter().filter(|node| {
         **node != assignment.node
             && record.trouble_on(node) != Some(HostTrouble::FailedToStart)
             && has_same_addresses(node)
-    })
+    });
+    able.min_by_key(differs)
 }
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
 //! Decides when a standby may ask for a service that no host runs.
 //!
 //! The last writer goes first while it has unsent changes, then the host that the admin has chosen, and then the older
-//! tickets. Each of them only has a head start, so none can keep the service down for ever. The exception is a
-//! writer whose last cut is stale: only the admin can give up that many changes.
+//! tickets, of which those of hosts in trouble or with differing settings come last. Each of them only has a head start,
+//! so none can keep the service down for ever. The exception is a writer whose last cut is stale: only the admin can give
+//! up that many changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,7 +21,8 @@ const SILENCE: Duration = Duration::from_secs(10);
 const WATCHED_MAX: Duration = Duration::from_secs(1);
 /// The head start of the destination of a move.
 const MOVE_HEAD_START: Duration = Duration::from_secs(20);
-/// The head start of the last writer if it did not leave by itself, and of all hosts over one that is in trouble.
+/// The head start of the last writer if it did not leave by itself, and of all hosts over one that is in trouble or
+/// whose settings differ.
 const PREFERENCE: Duration = Duration::from_secs(3);
 /// The head start of each older ticket. Its standby may be dead.
 const HEAD_START: Duration = Duration::from_millis(400);
@@ -42,6 +44,8 @@ pub(super) struct Tickets {
     pub(super) all: BTreeMap<String, Index>,
     /// Those that have waited longer than this host.
     pub(super) older: BTreeSet<String>,
+    /// The hosts whose settings differ from those that count, this one included.
+    pub(super) differing: BTreeSet<String>,
 }
 
 /// What a standby does about a service that no host runs.
@@ -158,7 +162,12 @@ impl Vacancy {
             }
         }
         let is_fit = |node: &String| record.trouble_on(node).is_none();
+        let is_equal = |node: &String| !tickets.differing.contains(node);
         if !is_fit(me) && tickets.all.keys().any(is_fit) {
+            from += PREFERENCE;
+        }
+        let is_better = |node: &String| is_equal(node) && is_fit(node) && sight.is_alive(node);
+        if !is_equal(me) && tickets.all.keys().any(is_better) {
             from += PREFERENCE;
         }
         let ahead = u32::try_from(tickets.older.len()).unwrap_or(u32::MAX);
@@ -312,6 +321,40 @@ mod tests {
         let stale = Some(HostTrouble::LeftBehind);
         assert_eq!(verdict("b", stale), Verdict::AwaitAdmin("a".into()));
         assert_eq!([verdict("a", stale), verdict("b", None)], [Verdict::Take, Verdict::Take]);
+    }
+
+    #[test]
+    fn a_standby_whose_settings_differ_waits_only_for_a_better_one() {
+        let ttl = Duration::from_secs(10);
+        let assignment = &Assignment {
+            node: "b".into(),
+            path: RelPath::root(),
+            ttl,
+            name: None,
+            stop_timeout: ttl,
+            setup: HostCondition::default(),
+        };
+        let wait = |differing: &[&str], trouble, silent_for| {
+            let hosts = [("c".to_owned(), trouble)].into();
+            let record = &ServiceRecord { hosts, ..ServiceRecord::default() };
+            let members = &[MemberReading { node: "c".into(), is_voter: true, silent_for }];
+            let tickets = &Tickets {
+                all: [("c".to_owned(), Index::new(9))].into(),
+                differing: differing.iter().map(ToString::to_string).collect(),
+                ..Tickets::default()
+            };
+            let sight = Sight { assignment, now: Time::ZERO, record, members, tickets };
+            Vacancy::new(record, Time::ZERO).earliest(&sight, Time::ZERO)
+        };
+        let alive = Some(Time::ZERO);
+        assert_eq!(wait(&["b"], None, alive), PREFERENCE);
+        let others = [
+            wait(&["c"], None, alive),
+            wait(&["b", "c"], None, alive),
+            wait(&["b"], Some(HostTrouble::FailedToStart), alive),
+            wait(&["b"], None, None),
+        ];
+        assert_eq!(others, [Time::ZERO; 4]);
     }
 
     proptest! {

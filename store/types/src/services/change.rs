@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     AttributeFinding, HostCondition, HostTrouble, MaintenanceStep, MoveFailure, Notice,
-    ServiceParts, TurnEnd,
+    ServiceParts, SettingsFinding, TurnEnd,
 };
 use crate::cuts::CutMode;
 use crate::files::Index;
@@ -67,6 +67,8 @@ pub enum ServiceAction {
     Attributes(Option<Box<AttributeFinding>>),
     /// Its maintenance begins, is confirmed or ends.
     Maintain(MaintenanceStep),
+    /// The `--settings` that this host has.
+    Settings(Box<SettingsFinding>),
 }
 
 impl ServiceAction {
@@ -74,7 +76,7 @@ impl ServiceAction {
     #[must_use]
     pub fn level(&self) -> Level {
         match self {
-            Self::Attributes(_) | Self::Maintain(_) => Level::UPKEEP,
+            Self::Attributes(_) | Self::Maintain(_) | Self::Settings(_) => Level::UPKEEP,
             Self::Define(_) | Self::Notice(_) | Self::Condition(_) => Level::DEFAULTS,
             _ => Level::SERVICES,
         }

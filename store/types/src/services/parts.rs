@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::{AttributeReports, Maintenance, ServiceRecord, TurnPhase};
+use super::{AttributeReports, Maintenance, ServiceRecord, SettingsReports, TurnPhase};
 use crate::files::Index;
 
 /// The longest text of a notice.
@@ -129,6 +129,9 @@ pub struct ServiceDetails {
     /// The attributes that are not replicated. Level 11 has no place for them, so the state row has them apart.
     #[serde(skip)]
     pub attributes: AttributeReports,
+    /// How the `--settings` compare. The state row has them apart too. Only clients with full rights get them.
+    #[serde(rename = "settings_reports", with = "super::settings::only_in_json")]
+    pub settings: SettingsReports,
 }
 
 impl ServiceDetails {
@@ -172,6 +175,7 @@ impl ServiceDetails {
             it.ailment.take_if(|_| !runs_on(node));
             record.hosts.contains_key(node) && *it != HostCondition::default()
         });
+        self.settings.follow(record);
         *self != Self::default()
     }
 }
@@ -196,5 +200,12 @@ impl ListedService {
     pub fn is_up(&self) -> bool {
         self.record.running().is_some_and(|turn| turn.phase == TurnPhase::Started)
             && self.details.ailment().is_none_or(|(_, it)| !it.is_failure)
+    }
+
+    /// The same for a client without full rights. It may read the folder, but learns nothing of files outside it.
+    #[must_use]
+    pub fn without_settings(mut self) -> Self {
+        self.details.settings = SettingsReports::default();
+        self
     }
 }

@@ -493,6 +493,7 @@ impl ServiceRecord {
                 | ServiceAction::Notice(_)
                 | ServiceAction::Condition(_)
                 | ServiceAction::Maintain(_)
+                | ServiceAction::Settings(_)
                 | ServiceAction::Attributes(_),
                 _,
             ) => {}

@@ -3,9 +3,13 @@
 use std::time::Duration;
 
 use pickbox_store::agreed::level::Level;
-use pickbox_store::services::{Maintenance, MaintenanceStep, ServiceAction};
+use pickbox_store::requests::Query;
+use pickbox_store::services::{
+    Fingerprint, Maintenance, MaintenanceStep, ServiceAction, ServiceChange, SettingsFinding,
+};
 use pickbox_supervisor::machine::Time;
 
+use super::directory;
 use super::incidents::{INTERRUPTIONS, Incident, TAKEOVER, Target};
 use super::site::{STOP_TIMEOUT, Site};
 
@@ -18,6 +22,8 @@ pub(super) const AILMENTS: [Incident; 6] = [
     ("service: it hangs during maintenance", maintain),
 ];
 
+pub(super) const OTHER_SETTINGS: &str = "service: a host has other settings";
+
 /// The time for which a check may fail, and the longest wait for a start after a forced stop, as the manual states them.
 const FAILING: Duration = Duration::from_secs(20);
 const START: Duration = Duration::from_mins(3);
@@ -27,6 +33,7 @@ const MAINTENANCE: Duration = Duration::from_mins(1);
 impl Site<'_> {
     /// One ailment, sometimes with an interruption in the middle of its remedy.
     pub(super) fn fall_ill(&mut self) -> Result<(), String> {
+        self.draw_settings()?;
         let is_alone = self.world.random.per_mille(650);
         self.suffer(&AILMENTS, is_alone)?;
         if !is_alone {
@@ -48,6 +55,22 @@ impl Site<'_> {
         self.idle(5)?;
         self.recover()?;
         self.ledger.check_reports()
+    }
+
+    /// Each host reports one of two kinds of settings. No difference may keep the service from running.
+    fn draw_settings(&mut self) -> Result<(), String> {
+        for at in 0..self.managers.len() {
+            let is_other = self.world.random.per_mille(400);
+            if is_other {
+                self.world.report.tally.note(OTHER_SETTINGS);
+            }
+            let trees = [("/etc/service".to_owned(), Some(Fingerprint(is_other.into())))].into();
+            let finding = SettingsFinding { trees, ..SettingsFinding::default() };
+            let action = ServiceAction::Settings(Box::new(finding));
+            let change = ServiceChange { directory: directory(), action };
+            self.world.ask(at, Query::ChangeService(change))?;
+        }
+        Ok(())
     }
 
     /// No two hosts answer for the address.

@@ -16,4 +16,5 @@ mod pausing;
 pub(crate) mod pinned;
 mod restoring;
 pub(crate) mod services;
+mod settings;
 mod stopping;

@@ -31,7 +31,7 @@ pub(crate) fn await_service(cluster: &Cluster, writer: &str, standbys: &[&str]) 
     });
 }
 
-fn await_status(cluster: &Cluster, code: i32, text: &str) {
+pub(super) fn await_status(cluster: &Cluster, code: i32, text: &str) {
     cluster.await_that(text, |cluster| {
         let (found, exit) = cluster.pickbox(0, &["status"]);
         exit == Some(code) && found.contains(text)

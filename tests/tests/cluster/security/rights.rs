@@ -12,7 +12,7 @@ use pickbox_tests::needs::{ROOT, lacks};
 /// The user `web`, in the group `uploads`.
 pub(super) const WEB: u32 = 4001;
 /// The user `watcher`, and the user `admin`.
-const WATCHER: u32 = 4002;
+pub(crate) const WATCHER: u32 = 4002;
 pub(crate) const ADMIN: u32 = 4003;
 pub(super) const NOBODY: u32 = 65534;
 const UPLOADS: u32 = 5001;
@@ -80,7 +80,7 @@ fn result(mut command: Command) -> Result<String, String> {
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }
 
-fn run(cluster: &Cluster, node: usize, uid: u32, line: &str) -> Result<String, String> {
+pub(crate) fn run(cluster: &Cluster, node: usize, uid: u32, line: &str) -> Result<String, String> {
     result(tool(cluster, node, (uid, "--clear-groups"), line))
 }
 

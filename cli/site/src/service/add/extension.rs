@@ -136,6 +136,7 @@ impl Addition {
         self.note = Note {
             layout: former.layout.clone(),
             units: former.units.clone(),
+            comparison: self.note.comparison.within(&former.layout.parts.settings),
             ..self.note.clone()
         };
         self.note.mounts().iter().try_for_each(|it| self.note.mount(&self.host, it))?;

@@ -1,6 +1,7 @@
 //! `pickbox service add`: puts the data of a service into a folder, and lets `pickbox-own@` run its units.
 
 mod checks;
+mod comparison;
 mod extension;
 mod placement;
 mod privacy;
@@ -30,6 +31,7 @@ use pickbox_store::services::{ServiceAction, ServiceOrder, ServiceParts, Service
 use pickbox_supervisor::Members;
 use pickbox_supervisor::addresses::ServiceAddress;
 use pickbox_supervisor::flags::{check_command, checked_ttl, max_pause};
+use pickbox_supervisor::settings::Comparison;
 
 use self::placement::Placement;
 use self::request::Request;
@@ -69,10 +71,18 @@ pub(super) struct AddService {
     #[argh(option, arg_name = "name")]
     container: Vec<String>,
 
-    /// a file or directory without which a host must not stand by, such as /etc/mysql; `pickbox host save` packs it.
-    /// Can be repeated
+    /// a file or directory that you edit, such as /etc/mysql. It stays on each host, and is compared between them. A
+    /// host that lacks it does not stand by. Can be repeated
     #[argh(option, arg_name = "path")]
     settings: Vec<String>,
+
+    /// make a difference in the --settings a problem, instead of a notice
+    #[argh(switch)]
+    settings_must_match: bool,
+
+    /// a file or directory in the --settings that is meant to differ between hosts; can be repeated
+    #[argh(option, arg_name = "path")]
+    settings_except: Vec<String>,
 
     /// an IPv4 or IPv6 address that moves with the service, such as 10.0.0.100/24; can be repeated
     #[argh(option, arg_name = "address")]
@@ -192,7 +202,9 @@ impl AddService {
         };
         let placement = Placement::find(name, &Request::of(&Host::real(), name, &given)?, shared)?;
         let settings = settings::text(name, &placement.note.place(), &self.flags());
-        let addition = Addition::new(placement, settings, self.timeout)?;
+        let mut addition = Addition::new(placement, settings, self.timeout)?;
+        let except = set(&self.settings_except);
+        addition.compare_with(&Comparison { must_match: self.settings_must_match, except })?;
         Ok(Addition { is_folder_chosen: shared.chooses_node(), ..addition })
     }
 
@@ -373,6 +385,10 @@ impl Addition {
         self.note.units.start_dependents(&self.host).into_iter().for_each(|it| transcript.warn(it));
         self.note.former = None;
         self.note.reach(Stage::Shared)?;
+        let service = self.node.service(&self.note.directory).ok();
+        if let Some(warning) = service.and_then(|it| it.settings_warning(&self.status.node_id)) {
+            transcript.warn(warning);
+        }
         let name = &self.note.units.name;
         transcript.result(match record.running() {
             Some(turn) if turn.node == self.status.node_id => format!("{name} runs on this host, with its data in {}.", self.note.place().display()),

@@ -12,6 +12,7 @@ use pickbox_host::systemd::{OFF_SWITCH, STANDBY_DROP_IN};
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::name::RelPath;
 use pickbox_store::services::ServiceParts;
+use pickbox_supervisor::settings::Comparison;
 use serde::{Deserialize, Serialize};
 
 use super::placement::{Placement, named};
@@ -47,6 +48,9 @@ pub(crate) struct SavedService {
     /// What it has beyond one unit and one directory.
     #[serde(default, skip_serializing_if = "ServiceParts::is_empty")]
     pub(crate) parts: ServiceParts,
+    /// How its settings are compared.
+    #[serde(default, skip_serializing_if = "Comparison::is_default")]
+    pub(crate) comparison: Comparison,
 }
 
 /// What the directory of a saved service is if the cluster does not have that service.
@@ -86,6 +90,7 @@ impl SavedService {
                 folder: note.folder,
                 data: note.layout.mount,
                 parts: note.layout.parts,
+                comparison: note.comparison,
                 needs: Vec::new(),
             });
         }
@@ -131,6 +136,7 @@ impl SavedService {
         if self.data.is_some() && !self.parts.data.is_empty() {
             return Err(CliError::Usage("Write either `data` or `parts.data`.".to_owned()));
         }
+        super::comparison::checked(&self.comparison, &self.parts.settings)?;
         self.directory().map(drop)
     }
 
@@ -165,6 +171,7 @@ impl SavedService {
         let is_there = |note: Note| {
             note.stage == Stage::Shared
                 && self.parts.first_beyond(&note.layout.parts).is_none()
+                && note.comparison.with(&self.comparison) == note.comparison
                 && note.units.is_supervisor_active(&Host::real())
         };
         Note::find(&self.name).ok().flatten().is_some_and(is_there)
@@ -189,6 +196,7 @@ impl SavedService {
         let placement = self.placement(kind)?;
         let settings = settings::text_with(&self.name, &placement.note.place(), &self.options);
         let mut addition = Addition::new(placement, settings, timeout)?;
+        addition.compare_with(&self.comparison)?;
         if addition.role == Role::Extending {
             return Err(CliError::Cluster(format!(
                 "The cluster's {} has fewer parts than the file. To extend it, run `{}` on the host that runs it.",

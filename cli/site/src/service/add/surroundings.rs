@@ -48,7 +48,7 @@ pub(super) fn plan(host: &Host<'_>, note: &Note, members: &Members) -> Vec<Strin
         format!("start {units} again, which systemd stops with {name}")
     });
     add(note.layout.parts.settings.iter().cloned().collect(), &|paths| {
-        format!("let no host stand by that lacks {paths}")
+        format!("let no host stand by that lacks {paths}, and report a host that differs there")
     });
     let data = [note.data(), vec![note.place()]].concat();
     add(other_units(host, members, &data), &|units| {

@@ -13,6 +13,8 @@ use pickbox_host::files::{Directory, PRIVATE_DIRECTORY};
 use rustix::fs::statvfs;
 use rustix::process::geteuid;
 
+use pickbox_supervisor::settings::ASIDE_SUFFIX;
+
 use super::cannot;
 use pickbox_host::installed::service_layout::is_same_directory;
 use pickbox_store::folder::processes::{mapped_below, written_below};
@@ -119,7 +121,7 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 fn aside_places(directory: &Path) -> impl Iterator<Item = PathBuf> {
     let holders = (1..usize::MAX).map(|number| {
         let count = if number == 1 { String::new() } else { format!("-{number}") };
-        with_suffix(directory, &format!(".before-pickbox{count}"))
+        with_suffix(directory, &format!("{ASIDE_SUFFIX}{count}"))
     });
     holders
         .filter(|holder| holder.symlink_metadata().map_or(true, |it| is_own(&it)))

@@ -12,6 +12,7 @@ use pickbox_host::installed::host_files::HostFiles;
 use pickbox_host::installed::service_layout::{DataMount, NOTES, ServiceLayout, note_path};
 use pickbox_host::{Host, files};
 use pickbox_store::name::RelPath;
+use pickbox_supervisor::settings::Comparison;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::node::LocalNode;
@@ -30,6 +31,9 @@ pub(crate) struct Note {
     pub(crate) layout: ServiceLayout,
     #[serde(flatten)]
     pub(crate) units: Units,
+    /// How its settings are compared. A change of this stops nothing: the supervisor reads it at each look.
+    #[serde(default, skip_serializing_if = "Comparison::is_default")]
+    pub(crate) comparison: Comparison,
     /// What it was, while this host extends it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) former: Option<Former>,
@@ -102,8 +106,15 @@ impl Note {
         layout: ServiceLayout,
     ) -> Result<Self, CliError> {
         let units = Units::named(name);
-        let mut note =
-            Self { stage: Stage::Planned, folder, directory, layout, units, former: None };
+        let mut note = Self {
+            stage: Stage::Planned,
+            folder,
+            directory,
+            layout,
+            units,
+            comparison: Comparison::default(),
+            former: None,
+        };
         note.remember_units(host)?;
         Ok(note)
     }
@@ -120,7 +131,7 @@ impl Note {
 
     /// The line that adds it to a host.
     pub(crate) fn command(&self) -> String {
-        self.layout.command(&self.units.name, &self.place())
+        self.layout.command(&self.units.name, &self.place()) + &self.comparison.flags()
     }
 
     /// Its node, unless the settings of that are gone.
