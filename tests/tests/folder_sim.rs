@@ -108,8 +108,12 @@ mod tests {
     #[test]
     fn an_ailing_service_is_restarted_or_handed_over() {
         let mut tally = Tally::default();
-        let wanted =
-            ["service: it hangs", "service: a link goes down", "service: a disk stays full"];
+        let wanted = [
+            "service: it hangs",
+            "service: a link goes down",
+            "service: a disk stays full",
+            "service: it hangs during maintenance",
+        ];
         for seed in (0..SEEDS_FOR_ALL).filter(|seed| has_feature(*seed, "Care")) {
             let report = run(Options { seed, steps: 10 });
             tally.add(

@@ -131,6 +131,10 @@ fn a_daemon_that_is_not_there_is_unreachable() {
                 sample(&flag.long.replace("--", "").replace('-', "_"))
             );
         }
+        // It needs one of two flags.
+        if command.path == "pickbox service maintain" {
+            line.push_str(" --end");
+        }
         let (code, words) = exit_code(&format!("{line} --addr {address}"));
         if !rustix::process::geteuid().is_root() && words.contains("sudo") {
             println!("skipped: it needs root");

@@ -19,7 +19,7 @@ fn await_status(cluster: &Cluster, code: i32, words: &str) {
 fn a_failing_check_is_excused_until_the_time_is_over_and_a_dead_host_is_not() {
     let mut cluster = Cluster::start(3);
     // The check counts its failures, which come every 2 s.
-    let check = "--ttl 10 --check 'test ! -e sick || { echo >>failures; false; }'";
+    let check = "--check 'test ! -e sick || { echo >>failures; false; }'";
     let [first, second, mut third] = service(&cluster, check);
     let (sick, failures) = (cluster.root().join("sick"), cluster.root().join("failures"));
     await_status(&cluster, 0, "\n\nService app is up on node3.\n\n");
@@ -44,18 +44,16 @@ fn a_failing_check_is_excused_until_the_time_is_over_and_a_dead_host_is_not() {
     cluster.write(2, "app/work", "done");
     cluster.await_content("app/work", "done");
     // So many failures take longer than the 20 s after which the service would be restarted.
-    for count in [4, 8, 13] {
-        cluster
-            .await_that("the failures", |_| fs::read(&failures).is_ok_and(|it| it.len() >= count));
-    }
+    cluster.await_that("the failures", |_| fs::read(&failures).is_ok_and(|it| it.len() >= 13));
     fs::remove_file(&sick).unwrap();
     maintain(&["--end"], 0, "The maintenance has ended. app runs on node3");
     assert_eq!(cluster.read(2, "app/turns").unwrap(), b"2\n");
-    assert_eq!(mails(&cluster, "each").len(), 1, "only the test");
+    let sent = mails(&cluster, "each");
+    assert!(sent.iter().all(|it| !it.contains("its check")), "{sent:#?}");
 
     maintain(&["--for", "10m"], 0, "in maintenance");
     fs::write(&sick, "").unwrap();
-    maintain(&["--for", "3s"], 0, "in maintenance");
+    maintain(&["--for", "5s"], 0, "in maintenance");
     await_mail(&cluster, "each", "Service app is failing on node3; ");
     maintain(&["--for", "10m"], 0, "in maintenance");
     fs::remove_file(&sick).unwrap();
