@@ -114,8 +114,12 @@ impl Message {
 fn services_headline(services: &[ServiceBrief]) -> Option<String> {
     let (up, others): (Vec<_>, Vec<_>) =
         services.iter().partition(|it| it.availability == Availability::Up);
+    let headline = |service: &&ServiceBrief| match service.availability {
+        Availability::DownForMaintenance => service.headline() + " for maintenance",
+        _ => service.headline(),
+    };
     let named = |all: &[&ServiceBrief]| {
-        let headlines: Vec<_> = all.iter().map(|it| it.headline()).collect();
+        let headlines: Vec<_> = all.iter().map(headline).collect();
         format!("Service {}", headlines.join(", "))
     };
     Some(match (services.len(), others.len()) {
