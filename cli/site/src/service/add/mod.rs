@@ -76,7 +76,7 @@ pub(super) struct AddService {
     #[argh(option, arg_name = "path")]
     settings: Vec<String>,
 
-    /// make a difference in the --settings a problem, instead of a notice
+    /// report a difference in the --settings as a problem. Otherwise the status only mentions it
     #[argh(switch)]
     settings_must_match: bool,
 
