@@ -127,8 +127,7 @@ impl SavedService {
     }
 
     pub(crate) fn validate(&self) -> Result<(), CliError> {
-        if local::service_name(&self.name)? != self.name || self.options.contains(char::is_control)
-        {
+        if local::service_name(&self.name)? != self.name || !settings::are_options(&self.options) {
             return Err(CliError::Usage(
                 "Write its name without .service, and its options on one line.".to_owned(),
             ));

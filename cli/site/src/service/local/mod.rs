@@ -1,9 +1,11 @@
 //! A service as it is installed on this host: its units, its data, and the note of how far a command has come.
 
 pub(super) mod data;
+mod environment_file;
 pub(super) mod mounts;
 pub(super) mod node;
 pub(super) mod note;
+mod own_options;
 pub(super) mod settings;
 pub(super) mod survey;
 pub(super) mod unit_files;

@@ -10,9 +10,13 @@ use pickbox_raft::terminal::shell_word;
 use pickbox_store::name::RelPath;
 use pickbox_supervisor::addresses::ServiceAddress;
 
+use super::environment_file::{decoded, encoded, value, with_continued_comments, with_value};
 use super::node::LocalNode;
+use super::own_options::OwnOptions;
 
 pub(super) const DIRECTORY: &str = "/etc/pickbox/own";
+/// From this version of systemd on, a comment ends with its line even after a backslash.
+const PLAIN_COMMENTS_SINCE: u32 = 254;
 
 /// The flags that `service add` passes on to `pickbox own`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,8 +55,18 @@ pub(crate) fn path_of(name: &str) -> PathBuf {
     Path::new(DIRECTORY).join(name)
 }
 
+/// The text of the settings. A line that this host's systemd takes for the rest of a comment is marked as one.
 pub(crate) fn read(name: &str) -> String {
-    String::from_utf8_lossy(&fs::read(path_of(name)).unwrap_or_default()).into_owned()
+    let text = String::from_utf8_lossy(&fs::read(path_of(name)).unwrap_or_default()).into_owned();
+    let marked = with_continued_comments(&text);
+    if marked != text && continues_comments(&Host::real()) { marked } else { text }
+}
+
+fn continues_comments(host: &Host<'_>) -> bool {
+    // It begins with "systemd 252 (252.39-1)".
+    let output = host.systemctl(&["--version"]).unwrap_or_default();
+    let version = output.split_whitespace().nth(1).and_then(|it| it.parse::<u32>().ok());
+    version.is_some_and(|it| it < PLAIN_COMMENTS_SINCE)
 }
 
 /// The directory that the settings name, and its node.
@@ -76,14 +90,24 @@ pub(crate) fn text(name: &str, place: &Path, flags: &OwnFlags) -> String {
     changed(&read(name), place, flags)
 }
 
-/// The flags of `pickbox own` that the settings have.
+/// The flags of `pickbox own` that the settings have, as they would follow `OPTIONS=` on one line.
 pub(crate) fn options(name: &str) -> String {
-    value(&read(name), "OPTIONS").unwrap_or_default()
+    saved_options(&read(name))
 }
 
-/// The settings with this directory and exactly these flags.
+fn saved_options(text: &str) -> String {
+    encoded(&options_in(text).to_string())
+}
+
+/// Whether a text can follow `OPTIONS=`. Only a quoted one can have several lines.
+pub(crate) fn are_options(text: &str) -> bool {
+    let is_hidden = |it: char| it.is_control() && !matches!(it, '\t' | '\n');
+    decoded(text).is_some() && !text.contains(is_hidden)
+}
+
+/// The settings with this directory and exactly these flags, which are in the form of [`options`].
 pub(crate) fn text_with(name: &str, place: &Path, options: &str) -> String {
-    with_value(&with_value(&read(name), "DIRECTORY", &place.to_string_lossy()), "OPTIONS", options)
+    replaced(&read(name), place, &OwnOptions::split(&decoded(options).unwrap_or_default()))
 }
 
 pub(crate) fn delete(name: &str) -> Result<(), CliError> {
@@ -91,102 +115,42 @@ pub(crate) fn delete(name: &str) -> Result<(), CliError> {
 }
 
 fn changed(text: &str, place: &Path, flags: &OwnFlags) -> String {
-    let text = with_value(text, "DIRECTORY", &place.to_string_lossy());
-    let mut options = value(&text, "OPTIONS").unwrap_or_default();
+    let mut options = options_in(text);
     let Reach { addresses, check } = &flags.reach;
     for (flag, values) in [
         ("--ttl", Vec::from_iter(flags.ttl.map(|it| format!("{it}s")))),
         ("--max-pause", Vec::from_iter(flags.max_pause.map(|it| format!("{}ms", it.as_millis())))),
         ("--address", addresses.iter().map(ToString::to_string).collect()),
-        ("--check", Vec::from_iter(check.as_deref().map(quoted))),
+        ("--check", Vec::from_iter(check.clone())),
     ] {
         if !values.is_empty() {
-            options = with_option(&options, flag, &values);
+            options.set(flag, &values);
         }
     }
-    for switch in flags.no_cuts.then_some("--no-cuts").into_iter().chain(["--no-readers"]) {
-        if !words(&options).contains(&switch) {
-            options = format!("{options} {switch}");
-        }
+    if flags.no_cuts {
+        options.switch_on("--no-cuts");
     }
-    with_value(&text, "OPTIONS", options.trim())
+    options.switch_on("--no-readers");
+    replaced(text, place, &options)
 }
 
-/// One word of `OPTIONS`. systemd removes backslashes twice: when it reads the file, and when it splits the words.
-fn quoted(word: &str) -> String {
-    format!("'{}'", word.replace('\\', r"\\\\").replace('\'', r#"'"'"'"#))
-}
-
-fn unquoted(word: &str) -> String {
-    let (mut quote, mut plain) = (None, String::new());
-    for char in word.chars() {
-        if !toggles(&mut quote, char) {
-            plain.push(char);
-        }
+/// Flags that mean the same stay as the admin has written and wrapped them.
+fn replaced(text: &str, place: &Path, options: &OwnOptions) -> String {
+    let text = with_value(text, "DIRECTORY", &place.to_string_lossy());
+    if options_in(&text) == *options {
+        text
+    } else {
+        with_value(&text, "OPTIONS", &options.to_string())
     }
-    plain.replace(r"\\\\", "\\")
 }
 
-/// Whether a character opens or closes a quote.
-fn toggles(quote: &mut Option<char>, char: char) -> bool {
-    let toggles = quote.map_or(matches!(char, '\'' | '"'), |open| open == char);
-    if toggles {
-        *quote = quote.xor(Some(char));
-    }
-    toggles
-}
-
-/// The words of `OPTIONS`, with their quotes.
-fn words(options: &str) -> Vec<&str> {
-    let mut quote = None;
-    let ends_word =
-        |char: char| !toggles(&mut quote, char) && quote.is_none() && char.is_ascii_whitespace();
-    options.split(ends_word).filter(|it| !it.is_empty()).collect()
-}
-
-/// The words of `OPTIONS` before a flag, its values, and the other words after it.
-fn around<'a>(options: &'a str, flag: &str) -> [Vec<&'a str>; 3] {
-    let ([mut before, mut values, mut after], mut rest) =
-        (<[Vec<_>; 3]>::default(), words(options).into_iter());
-    while let Some(word) = rest.next() {
-        match word.strip_prefix(flag).map(|end| (end, end.strip_prefix('='))) {
-            Some(("", _)) => values.extend(rest.next()),
-            Some((_, Some(value))) => values.push(value),
-            _ if values.is_empty() => before.push(word),
-            _ => after.push(word),
-        }
-    }
-    [before, values, after]
+fn options_in(text: &str) -> OwnOptions {
+    OwnOptions::split(&value(text, "OPTIONS").unwrap_or_default())
 }
 
 /// The values that a flag has in the text of a file.
 pub(crate) fn option_values(text: &str, flag: &str) -> Vec<String> {
-    let options = value(text, "OPTIONS").unwrap_or_default();
-    let [_, values, _] = around(&options, flag);
-    values.into_iter().map(unquoted).collect()
-}
-
-fn with_option(options: &str, flag: &str, new: &[String]) -> String {
-    let [before, _, after] = around(options, flag);
-    [before, new.iter().flat_map(|it| [flag, it]).collect(), after].concat().join(" ")
-}
-
-fn assigned<'a>(line: &'a str, key: &str) -> Option<&'a str> {
-    Some(line.trim().strip_prefix(key)?.trim_start().strip_prefix('=')?.trim_start())
-}
-
-/// The last line counts, and quotes count only at the start of a value (systemd.exec(5)).
-fn value(text: &str, key: &str) -> Option<String> {
-    let raw = text.lines().rev().find_map(|line| assigned(line, key))?;
-    Some(if raw.starts_with(['"', '\'']) { shlex::split(raw)?.join(" ") } else { raw.to_owned() })
-}
-
-fn with_value(text: &str, key: &str, new: &str) -> String {
-    if value(text, key).as_deref() == Some(new) {
-        return text.to_owned();
-    }
-    let others = text.lines().filter(|line| assigned(line, key).is_none());
-    others.flat_map(|line| [line, "\n"]).chain([key, "=", new, "\n"]).collect()
+    options_in(text).values(flag)
 }
 
 #[cfg(test)]
@@ -205,7 +169,46 @@ mod tests {
             let later = OwnFlags { ttl: Some(5), no_cuts: true, ..OwnFlags::default() };
             let second = changed(&first, Path::new("/a"), &later);
             prop_assert_eq!(Reach::of(&second), reach);
-            prop_assert!(second.ends_with(" --ttl 5s --no-cuts\n") || second.contains(" --ttl 5s --no-cuts\nDIR"), "{}", second);
+            prop_assert!(second.contains(" --ttl 5s --no-cuts\nDIR"), "{}", second);
+        }
+    }
+
+    #[test]
+    fn wrapped_options_are_read_saved_and_changed_as_a_whole() {
+        let place = Path::new("/a");
+        let line = r"--no-readers --address 10.0.0.9/24 --check 'grep a\\\\.b c'";
+        for wrapped in
+            [line.replace(" --", " \\\n  --"), format!("\"{}\n\"", line.replace(" --", "\n\t--"))]
+        {
+            let text = format!("DIRECTORY=/a\nOPTIONS={wrapped}\n# mine\n");
+            assert_eq!(Reach::of(&text).addresses.len(), 1);
+            assert_eq!(Reach::of(&text).check.unwrap(), r"grep a\.b c");
+            assert_eq!(saved_options(&text), line);
+            assert_eq!(changed(&text, place, &OwnFlags::default()), text);
+            assert_eq!(
+                changed(&text, place, &OwnFlags { ttl: Some(5), ..OwnFlags::default() }),
+                format!("DIRECTORY=/a\nOPTIONS={line} --ttl 5s\n# mine\n")
+            );
+        }
+    }
+
+    #[test]
+    fn saved_options_are_one_value() {
+        assert!(are_options(&saved_options("OPTIONS=\"--kill 'a\nb'\"")));
+        assert!(!are_options("--no-readers\nDIRECTORY=/etc"));
+        assert!(!are_options("--kill \x1b"));
+    }
+
+    #[test]
+    fn the_version_of_systemd_decides_whether_a_comment_goes_on() {
+        for (output, expected) in
+            [("systemd 252 (252.39-1)\n+PAM", true), ("systemd 254 (254)", false)]
+        {
+            let programs = |_: &str, _: &[&str]| Ok(output.to_owned());
+            assert_eq!(
+                continues_comments(&Host::in_directory(Path::new("/"), &programs)),
+                expected
+            );
         }
     }
 
