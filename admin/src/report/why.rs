@@ -30,9 +30,11 @@ pub fn advised_text(report: &WhyReport, adviser: &Adviser) -> String {
             lines.push("The cluster has no such file, and no record of its deletion.".into());
         }
     }
+    let has_cuts = |node: &str| report.cut_by.as_deref() == Some(node);
     lines.push(disk_line("In this folder", &report.here));
     lines.extend(
-        reason_lines(&report.here).map(|line| adviser.message_about(Some(&report.node), &line)),
+        reason_lines(&report.here, has_cuts(&report.node))
+            .map(|line| adviser.message_about(Some(&report.node), &line)),
     );
     lines.extend(report.rules.iter().map(|RuleLine { pattern, key, value }| {
         format!("The rule {key}={value} applies to it, through the pattern {pattern}")
@@ -44,7 +46,7 @@ pub fn advised_text(report: &WhyReport, adviser: &Adviser) -> String {
         };
         lines.push(other_line(name, report.agreed.as_ref(), facts));
         lines.extend(
-            reason_lines(facts)
+            reason_lines(facts, has_cuts(name))
                 .map(|line| format!("{name}: {}", adviser.message_about(Some(name), &line))),
         );
     }
@@ -152,10 +154,19 @@ fn programs(by: &[Program], hidden: bool) -> String {
 }
 
 /// A line for each reason. Pending work has the words of STATUS, unless the node is too old to send them.
-fn reason_lines(facts: &NodeFacts) -> impl Iterator<Item = String> {
+/// `has_cuts` says whether the node sends the path in cuts.
+fn reason_lines(facts: &NodeFacts, has_cuts: bool) -> impl Iterator<Item = String> {
     let is_explained = |one: &&Reason| facts.pending.iter().any(|work| work.reason == **one);
     let others = facts.reasons.iter().filter(move |one| !is_explained(one));
-    facts.pending.iter().map(pending_line).chain(others.map(reason))
+    let line = move |one: &Reason| match one {
+        Reason::Open { by, hidden } if has_cuts => format!(
+            "It is open for writing by {}. Its changes are replicated with each cut of its service, even while it \
+             is open.",
+            programs(by, *hidden)
+        ),
+        other => reason(other),
+    };
+    facts.pending.iter().map(pending_line).chain(others.map(line))
 }
 
 fn pending_line(work: &PendingWork) -> String {
@@ -306,6 +317,7 @@ mod tests {
             here: facts(Disk::AsAgreed(stands()), Vec::new()),
             others: vec![("node2".to_owned(), None)],
             rules: Vec::new(),
+            cut_by: None,
         }
     }
 

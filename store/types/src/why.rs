@@ -31,6 +31,9 @@ pub struct WhyReport {
     /// The rules by pattern that decide for the path.
     #[serde(default)]
     pub rules: Vec<RuleLine>,
+    /// The writer of its service, if that node sends the path in cuts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cut_by: Option<String>,
 }
 
 /// A rule by pattern, as users write it.

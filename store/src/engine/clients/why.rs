@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::cuts::CutMode;
 use crate::engine::clients::path_reports::{OTHERS_MS, PendingReport, WHYS_MAX};
 use crate::engine::cluster::peer_requests::PeerRequest;
 use crate::engine::disk::long_lists::long_list_advice;
@@ -52,6 +53,7 @@ impl Engine {
             deleted: self.deleted_at(path)?,
             here,
             others: Vec::new(),
+            cut_by: self.cut_by(path),
         };
         let number = self.clients.barriers.path_reports.next_number();
         let mut missing = BTreeMap::new();
@@ -69,6 +71,13 @@ impl Engine {
     /// Sends the reports that wait for no other node any more.
     pub(in crate::engine) fn path_reports_pass(&mut self) {
         self.clients.barriers.path_reports.answer_complete(self.clock.now_ms);
+    }
+
+    /// The writer that sends a path in cuts.
+    fn cut_by(&self, path: &RelPath) -> Option<String> {
+        let services = self.index.services().all();
+        let turn = services.iter().find(|it| path.is_within(&it.directory))?.unsent()?;
+        (turn.cuts == CutMode::On).then(|| turn.node.clone())
     }
 
     fn record_at(&self, path: &RelPath) -> Result<Option<(FileId, Record)>, Fatal> {

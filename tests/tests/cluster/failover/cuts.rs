@@ -72,6 +72,12 @@ while not time.sleep(0.01):
     let pauses = cuts(&cluster).pauses;
     cluster.assert_prints(0, &["flush"], 0, &[]);
     assert_eq!(cuts(&cluster).pauses, pauses, "an idle mapping needs no pause");
+    // The file is never closed, and `why` does not say that it has to be.
+    for node in [0, 1] {
+        cluster.await_that("the explanation", |it| {
+            it.pickbox(node, &["why", "app/mapped"]).0.contains("replicated with each cut")
+        });
+    }
     stop(owner);
 }
 
