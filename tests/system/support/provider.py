@@ -10,7 +10,8 @@ class Assign(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         server = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["server"]
-        is_allowed = self.headers["Authorization"] == "Bearer TOKEN"
+        is_json = self.headers["Content-Type"] == "application/json"
+        is_allowed = is_json and self.headers["Authorization"] == "Bearer TOKEN"
         if is_allowed:
             with open(sys.argv[1], "a", encoding="utf-8") as routes:
                 print(server, file=routes)
