@@ -4,6 +4,7 @@
 pub mod exit;
 pub mod files;
 mod host;
+pub mod host_addresses;
 pub mod installed;
 pub mod logging;
 pub mod notify;

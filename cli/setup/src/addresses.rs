@@ -3,8 +3,11 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use pickbox_host::exit::CliError;
+use pickbox_host::host_addresses::HostAddresses;
 use pickbox_host::settings::addresses::{parse_ip, parse_name};
 use pickbox_host::settings::options::not_a_host;
+
+use crate::host::Host;
 
 /// Interfaces that containers and virtual machines of this host have to themselves.
 const INSIDE: [&str; 11] = [
@@ -23,6 +26,8 @@ pub(super) struct Address {
     pub(super) interface: String,
     /// Bits that all hosts of its network share.
     prefix: u32,
+    /// Whether the host has it only while it runs a service.
+    is_of_service: bool,
 }
 
 /// A line of /proc/net/route: a network that is reached without a gateway.
@@ -30,6 +35,21 @@ struct Network {
     interface: String,
     first: u32,
     mask: u32,
+}
+
+/// The addresses of a host.
+pub(super) fn read(host: &Host<'_>) -> Vec<Address> {
+    // A service's address can come or go between two reads, so those are asked for before and after.
+    let of_services = || HostAddresses::read(host).unwrap_or_default().of_services;
+    let before = of_services();
+    let [trie, routes, inet6] =
+        ["fib_trie", "route", "if_inet6"].map(|name| host.text(&format!("/proc/net/{name}")));
+    let passing = [before, of_services()].concat();
+    let mut all = parse(&trie, &routes, &inet6);
+    for one in &mut all {
+        one.is_of_service = passing.contains(&one.ip);
+    }
+    all
 }
 
 /// The addresses in these texts: `/proc/net/fib_trie`, `/proc/net/route` and `/proc/net/if_inet6`.
@@ -56,7 +76,8 @@ fn placed(ip: Ipv4Addr, networks: &[Network]) -> Address {
     let is_its = |network: &&Network| ip.to_bits() & network.mask == network.first;
     let network = networks.iter().filter(is_its).max_by_key(|network| network.mask);
     let interface = network.map(|network| network.interface.clone()).unwrap_or_default();
-    Address { ip: ip.into(), interface, prefix: network.map_or(32, |one| one.mask.count_ones()) }
+    let prefix = network.map_or(32, |one| one.mask.count_ones());
+    Address { ip: ip.into(), interface, prefix, is_of_service: false }
 }
 
 fn network(line: &str) -> Option<Network> {
@@ -82,7 +103,12 @@ fn address6(line: &str) -> Option<Address> {
     let ip = Ipv6Addr::from_bits(u128::from_str_radix(ip, 16).ok()?);
     let lasts = *scope == "00" && number(flags)? & PASSING == 0;
     let interface = (*interface).to_owned();
-    lasts.then_some(Address { ip: ip.into(), interface, prefix: number(prefix)? })
+    lasts.then_some(Address {
+        ip: ip.into(),
+        interface,
+        prefix: number(prefix)?,
+        is_of_service: false,
+    })
 }
 
 impl Address {
@@ -115,9 +141,10 @@ pub(super) fn choose(
     if let Some(member) = member.filter(IpAddr::is_loopback) {
         return Ok(member);
     }
+    let own = own(all);
     let is_ipv4 =
-        member.map_or_else(|| all.iter().any(|one| one.ip.is_ipv4()), |one| one.is_ipv4());
-    let fit: Vec<&Address> = all.iter().filter(|one| one.ip.is_ipv4() == is_ipv4).collect();
+        member.map_or_else(|| own.iter().any(|one| one.ip.is_ipv4()), |one| one.is_ipv4());
+    let fit: Vec<&Address> = own.into_iter().filter(|one| one.ip.is_ipv4() == is_ipv4).collect();
     let near = fit.iter().filter(|one| member.is_some_and(|member| one.is_near(member)));
     let near: Vec<&Address> = near.copied().collect();
     match (fit.as_slice(), near.as_slice()) {
@@ -153,12 +180,26 @@ fn check(text: &str, all: &[Address]) -> Result<IpAddr, CliError> {
     if ip.is_loopback() || all.is_empty() || all.iter().any(|one| one.ip == ip) {
         return Ok(ip);
     }
-    let all: Vec<&Address> = all.iter().collect();
     Err(CliError::Usage(format!(
         "--host {shown} is not an address of this host, which has {}. Behind NAT, pass one of these, and \
          set `advertise` in the settings file afterwards.",
-        listed(&all)
+        listed(&own(all))
     )))
+}
+
+fn own(all: &[Address]) -> Vec<&Address> {
+    all.iter().filter(|one| !one.is_of_service).collect()
+}
+
+/// The warning for a daemon that is to listen on the address of a service.
+pub(super) fn warning(ip: IpAddr, all: &[Address]) -> Option<String> {
+    all.iter().any(|one| one.ip == ip && one.is_of_service).then(|| {
+        format!(
+            "{ip} is the address of a service, and leaves this host when the service moves. The other hosts \
+             then lose this one. Pass an address of the host itself to --host: {}.",
+            listed(&own(all))
+        )
+    })
 }
 
 fn listed(all: &[&Address]) -> String {

@@ -69,8 +69,7 @@ impl HostState {
         let mut unit = unit(host, &request.instance)?;
         let file = |place: &&str| host.has(&Path::new(place).join(request.instance.unit_file()));
         unit.is_there |= unit::PLACES.iter().any(file);
-        let [trie, routes, inet6, tcp, tcp6] = ["fib_trie", "route", "if_inet6", "tcp", "tcp6"]
-            .map(|name| host.text(&format!("/proc/net/{name}")));
+        let [tcp, tcp6] = ["tcp", "tcp6"].map(|name| host.text(&format!("/proc/net/{name}")));
         let mut listening = ports::listening(&tcp);
         listening.append(&mut ports::listening(&tcp6));
         let nodes = nodes(host)?;
@@ -89,7 +88,7 @@ impl HostState {
             folder,
             user,
             strangers,
-            addresses: addresses::parse(&trie, &routes, &inet6),
+            addresses: addresses::read(host),
             listening,
             program: if unit.is_there { None } else { Some(program()?) },
             unit,

@@ -289,6 +289,9 @@ fn set_up(host: &Host<'_>, arguments: &SetupArguments) -> Result<Exit, CliError>
         for finding in doctor::findings(data_dir, state_dir, work_dir.as_deref()) {
             say(format_args!("Warning: {finding}"));
         }
+        if let Some(text) = addresses::warning(plan.node.listen_address.ip(), &found.addresses) {
+            say(format_args!("Warning: {text}"));
+        }
     }
     output.files = ExistingFiles::compare(host, arguments, &plan.node.data_dir, preview);
     if arguments.dry_run {

@@ -11,6 +11,11 @@ use pickbox_raft::token::Token;
 use super::*;
 use crate::steps::carry_out;
 
+/// What `ip` lists on a host that runs a service at 10.0.0.20.
+const ADDRESSES: &str = r#"[{"ifname":"eth0","addr_info":[
+    {"local":"10.0.0.21","prefixlen":24,"valid_life_time":5,"preferred_life_time":5},
+    {"local":"10.0.0.20","prefixlen":32,"valid_life_time":7,"preferred_life_time":0}]}]"#;
+
 /// What was run on a host.
 #[derive(Default)]
 struct Calls {
@@ -33,6 +38,7 @@ impl Calls {
                 let active = if active { "active" } else { "inactive" };
                 Ok(format!("LoadState=loaded\nUnitFileState={enabled}\nActiveState={active}\n"))
             }
+            ["-json", "address"] => Ok(ADDRESSES.to_owned()),
             // Everything is this user's own: the tests need no root.
             ["passwd", "pickbox"] => {
                 let here = fs::metadata("/proc/self").unwrap();
@@ -256,6 +262,25 @@ fn a_link_of_an_account_does_not_make_a_directory_of_root_the_folder() {
         assert_eq!(SetupRequest::parse(&host, &arguments(line)).is_err(), is_given, "{line}");
     }
     assert_eq!(host.make(Path::new("/srv/site/new"), (host::ROOT, 0o700)).is_err(), is_given);
+}
+
+#[test]
+fn the_address_of_a_service_is_taken_only_on_request_and_with_a_warning() {
+    let root = root();
+    let trie = "|-- 10.0.0.20\n/32 host LOCAL\n|-- 10.0.0.21\n/32 host LOCAL\n";
+    fs::write(root.path().join("proc/net/fib_trie"), trie).unwrap();
+    let calls = Calls::default();
+    let programs = |program: &str, words: &[&str]| calls.run(program, words);
+    let host = Host::in_directory(root.path(), &programs);
+    let all = addresses::read(&host);
+
+    let own = plan_of(&host, "/srv/www --bootstrap").node.listen_address.ip();
+    assert_eq!(own.to_string(), "10.0.0.21");
+    assert_eq!(addresses::warning(own, &all), None);
+
+    let asked = plan_of(&host, "/srv/www --bootstrap --host 10.0.0.20").node.listen_address.ip();
+    let warning = addresses::warning(asked, &all).unwrap();
+    assert!(warning.starts_with("10.0.0.20 is") && warning.ends_with(": 10.0.0.21."), "{warning}");
 }
 
 #[test]
