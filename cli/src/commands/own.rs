@@ -23,7 +23,7 @@ use pickbox_store::pattern::Pattern;
 use pickbox_store::rules::RuleChange;
 use pickbox_store::services::HostCondition;
 use pickbox_store::writers::WriterStatus;
-use pickbox_supervisor::addresses::{AddressClaim, ServiceAddress};
+use pickbox_supervisor::addresses::{AddressClaim, ServiceAddress, link_warnings};
 use pickbox_supervisor::flags::{check_command, checked_ttl, max_pause, needs_upgrade};
 use pickbox_supervisor::machine::{Assignment, Outcome};
 use pickbox_supervisor::{CutOptions, Duties, Service, StopOptions, supervise};
@@ -128,7 +128,11 @@ impl OwnArguments {
         }
         let claim =
             AddressClaim { target: session.target(), node: &session.status()?.node_id, directory };
-        claim.check(&self.address, Duration::from_secs(self.ttl)).map(|_| setup)
+        claim.check(&self.address, Duration::from_secs(self.ttl))?;
+        for warning in link_warnings(&self.address) {
+            say(format_args!("pickbox: warning: {warning}"));
+        }
+        Ok(setup)
     }
 
     fn duties(&self, session: &Session) -> Duties {

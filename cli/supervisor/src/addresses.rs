@@ -3,6 +3,7 @@
 //! Each is put on its link alone (/32 or /128) and as deprecated, so it brings no route and is never chosen as the source
 //! of a connection to another host. The prefix that the admin passes only helps to find the link.
 
+mod conflicts;
 mod keeper;
 mod links;
 mod neighbours;
@@ -13,25 +14,25 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use pickbox_admin::client::Target;
+use pickbox_client::ask::fetch_status;
 use pickbox_client::services::fetch_listed;
 use pickbox_host::Host;
 use pickbox_host::exit::CliError;
+use pickbox_host::host_addresses::HostAddresses;
+use pickbox_raft::{address, names};
 use pickbox_store::name::RelPath;
 use pickbox_store::requests::Freshness;
 use pickbox_store::services::ListedService;
 use rustix::thread::{CapabilitySet, capabilities};
-use serde::Deserialize;
 
+use self::conflicts::{Writer, require_silence};
 pub(crate) use self::keeper::AddressKeeper;
-use self::keeper::LIFETIME_MAX_S;
 use self::links::Links;
 
 /// The most addresses of one service.
 const ADDRESSES_MAX: usize = 16;
 /// A shorter lock leaves no whole second for the lifetime of an address.
 const TTL_MIN: Duration = Duration::from_secs(3);
-/// How often a link is asked again if somebody answers: a writer may just be taking the address, or giving it up.
-const ROUNDS: usize = 4;
 
 /// The value of `--address`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,33 +100,11 @@ impl fmt::Display for ServiceAddress {
     }
 }
 
-/// An address in the output of `ip -json address`.
-#[derive(Deserialize)]
-struct Assigned {
-    local: Option<IpAddr>,
-    #[serde(default)]
-    valid_life_time: u64,
-    #[serde(default)]
-    preferred_life_time: u64,
-}
-
-#[derive(Deserialize)]
-struct Interface {
-    #[serde(default)]
-    addr_info: Vec<Assigned>,
-}
-
 /// The addresses of this host, without those that a supervisor has put there.
 fn own_addresses() -> Result<Vec<IpAddr>, CliError> {
-    let listing = Host::real().run("ip", &["-json", "address"]).map_err(|error| {
+    HostAddresses::read(&Host::real()).map(|it| it.own).map_err(|error| {
         CliError::Cluster(format!("{error} --address needs the program `ip`: install iproute2."))
-    })?;
-    let interfaces: Vec<Interface> =
-        serde_json::from_str(&listing).map_err(|it| CliError::Answer(format!("`ip`: {it}")))?;
-    let is_lent =
-        |it: &Assigned| it.preferred_life_time == 0 && it.valid_life_time <= LIFETIME_MAX_S;
-    let all = interfaces.into_iter().flat_map(|it| it.addr_info);
-    Ok(all.filter(|it| !is_lent(it)).filter_map(|it| it.local).collect())
+    })
 }
 
 /// A service on this host that is to get addresses.
@@ -187,42 +166,34 @@ impl AddressClaim<'_> {
             let link = links
                 .of(*address)
                 .map_err(|why| CliError::Usage(format!("{ip} cannot be used, because {why}.")))?;
-            require_silence(
-                ip,
-                || neighbours::answering(link, ip),
-                || self.is_served_elsewhere(ip),
-            )?;
+            require_silence(ip, |ip| neighbours::answering(link, ip), || self.other_writer(ip))?;
             found.push(format!("{ip} on {}", link.name));
         }
         Ok(found)
     }
 
-    fn is_served_elsewhere(&self, ip: IpAddr) -> Result<bool, CliError> {
+    /// The other host that runs the service at this address.
+    fn other_writer(&self, ip: IpAddr) -> Result<Option<Writer>, CliError> {
         let services = fetch_listed(self.target, Freshness::Fresh)?;
-        Ok(services.iter().filter(|it| it.record.directory == *self.directory).any(|it| {
-            let writer = it.record.running().map(|turn| &turn.node).filter(|it| *it != self.node);
-            hosts_with(it, ip).any(|node| Some(node) == writer)
-        }))
+        let service = services.iter().find(|it| it.record.directory == *self.directory);
+        let node = service.and_then(|service| {
+            let writer = &service.record.running()?.node;
+            hosts_with(service, ip).find(|node| *node == writer && *node != self.node)
+        });
+        let Some(node) = node else { return Ok(None) };
+        let members = fetch_status(self.target)?.members;
+        let member = members.iter().find(|it| it.node_id == *node);
+        let own = member.map(|it| ips_of(&it.address)).unwrap_or_default();
+        Ok(Some(Writer { node: node.clone(), own }))
     }
 }
 
-/// Fails if anything but the writer of the service answers for an address.
-fn require_silence(
-    ip: IpAddr,
-    ask: impl Fn() -> std::io::Result<Vec<String>>,
-    is_served_elsewhere: impl Fn() -> Result<bool, CliError>,
-) -> Result<(), CliError> {
-    let mut answering = Vec::new();
-    for _ in 0..ROUNDS {
-        answering = ask().map_err(CliError::local(format!("Cannot ask the network about {ip}")))?;
-        if answering.is_empty() || answering.len() == 1 && is_served_elsewhere()? {
-            return Ok(());
-        }
+/// The IP addresses of a member's `HOST:PORT`.
+fn ips_of(member: &str) -> Vec<IpAddr> {
+    match address::named(member) {
+        Some((name, _)) => names::ask_system(name).unwrap_or_default(),
+        None => Vec::from_iter(address::literal(member).map(|it| it.ip())),
     }
-    Err(CliError::Cluster(format!(
-        "{ip} is in use: {} answers for it. Choose a free address, or stop what has it, such as keepalived.",
-        answering.join(" and ")
-    )))
 }
 
 /// The nodes on which a service has an address.
@@ -235,6 +206,14 @@ fn hosts_with(service: &ListedService, ip: IpAddr) -> impl Iterator<Item = &Stri
 #[must_use]
 pub fn link_trouble(addresses: &[ServiceAddress]) -> Option<String> {
     Links::read().and_then(|links| links.check(addresses)).err()
+}
+
+/// Why clients may not reach one of these addresses, although this host can take it. Routes that Pickbox does not see
+/// may make up for that, so none is a reason to refuse it.
+#[must_use]
+pub fn link_warnings(addresses: &[ServiceAddress]) -> Vec<String> {
+    let links = Links::read().unwrap_or_default();
+    addresses.iter().filter_map(|it| links.of(*it).ok()?.warning(*it)).collect()
 }
 
 #[cfg(test)]
@@ -252,21 +231,6 @@ mod tests {
         for bad in bad.split(' ') {
             assert!(bad.parse::<ServiceAddress>().is_err(), "{bad}");
         }
-    }
-
-    #[test]
-    fn only_the_writer_may_answer_for_an_address() {
-        let ip = "192.0.2.100".parse().unwrap();
-        let is_accepted = |answers: usize, has_writer: bool| {
-            let ask = || Ok(vec!["a neighbour".to_owned(); answers]);
-            require_silence(ip, ask, || Ok(has_writer)).is_ok()
-        };
-        assert!(is_accepted(0, false));
-        assert!(is_accepted(1, true));
-        assert!(!is_accepted(1, false), "a machine outside the cluster has it");
-        assert!(!is_accepted(2, true), "another machine answers beside the writer");
-        let fail = || Err(std::io::ErrorKind::NetworkDown.into());
-        assert!(require_silence(ip, fail, || Ok(true)).is_err(), "nobody could be asked");
     }
 
     proptest! {

@@ -77,12 +77,22 @@ impl Container {
         self.mounts.iter().flatten().any(|it| it.source.starts_with(directory))
     }
 
-    /// If its engine would start it at a boot, the command that changes that.
+    /// If its engine would start it at a boot, a sentence that says how to change that.
     #[must_use]
-    pub fn restart_remedy(&self) -> Option<String> {
-        let restarts =
-            ["always", "unless-stopped"].contains(&&*self.host_config.restart_policy.name);
-        restarts.then(|| format!("{} update --restart no {}", self.engine, self.name()))
+    pub fn restart_remedy(&self, host: &Host<'_>) -> Option<String> {
+        if !["always", "unless-stopped"].contains(&&*self.host_config.restart_policy.name) {
+            return None;
+        }
+        let engine = &self.engine;
+        // Podman has this flag since 5.1.
+        let help = host.run(engine, &["update", "--help"]).unwrap_or_default();
+        Some(if help.contains("--restart") {
+            format!("Run `{engine} update --restart no {}`.", self.name())
+        } else {
+            format!(
+                "Create it again without --restart: this version of {engine} cannot change that."
+            )
+        })
     }
 
     /// Its state now. `None` if it was removed.
@@ -138,11 +148,26 @@ mod tests {
     fn a_container_is_found_in_the_engine_that_has_it() {
         let docker = r#"[{"Id":"1","Name":"/db","State":{"Running":true,"Pid":7},"Mounts":[{"Source":"/srv/db/a"}],
             "HostConfig":{"RestartPolicy":{"Name":"always"}}}]"#;
-        let programs = |program: &str, _: &[&str]| {
-            if program == "docker" { Ok(docker.to_owned()) } else { Err(String::new()) }
+        let programs = |program: &str, words: &[&str]| match (program, words) {
+            ("docker", ["update", "--help"]) => Ok("  --restart string".to_owned()),
+            ("docker", _) => Ok(docker.to_owned()),
+            _ => Err(String::new()),
         };
-        let found = Container::named(&Host::in_directory(Path::new("/"), &programs), "db").unwrap();
-        assert_eq!(found.restart_remedy().unwrap(), "docker update --restart no db");
+        let host = Host::in_directory(Path::new("/"), &programs);
+        let found = Container::named(&host, "db").unwrap();
+        assert_eq!(found.restart_remedy(&host).unwrap(), "Run `docker update --restart no db`.");
         assert!(found.mounts(Path::new("/srv/db")) && !found.mounts(Path::new("/srv/d")));
+    }
+
+    /// Debian 12 has Podman 4.3.
+    #[test]
+    fn a_flag_that_the_engine_lacks_is_not_advised() {
+        let podman = r#"[{"Name":"db","HostConfig":{"RestartPolicy":{"Name":"always"}}}]"#;
+        let programs = |_: &str, words: &[&str]| {
+            Ok(if words == ["update", "--help"] { "  --cpus float" } else { podman }.to_owned())
+        };
+        let host = Host::in_directory(Path::new("/"), &programs);
+        let remedy = Container::named(&host, "db").unwrap().restart_remedy(&host).unwrap();
+        assert!(remedy.starts_with("Create it again without --restart"), "{remedy}");
     }
 }

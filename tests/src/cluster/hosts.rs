@@ -98,6 +98,15 @@ impl Network {
         host
     }
 
+    /// Plugs a second card of a host, `eth1`, into the switch.
+    pub fn add_card(&self, host: &Host) {
+        let switch = self.switch();
+        let port = format!("{}b", host.port);
+        ip(&format!("link add eth1 netns {} type veth peer name {port} netns {switch}", host.name));
+        ip(&format!("-n {switch} link set {port} master br0 up"));
+        ip(&format!("-n {} link set eth1 up", host.name));
+    }
+
     /// Cuts these hosts off from the others. They still reach each other.
     pub fn cut_off(&self, hosts: &[&Host]) {
         let ports: Vec<String> = hosts.iter().map(|host| format!("{:?}", host.port)).collect();

@@ -9,14 +9,13 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded, unbounded};
 use pickbox_host::Host;
 use pickbox_host::exit::CliError;
+use pickbox_host::host_addresses::LIFETIME_MAX_S;
 use pickbox_raft::clock;
 
-use super::links::{Link, Links};
+use super::links::{Link, Links, LoneAddresses};
 use super::{ServiceAddress, bits, link_trouble, neighbours};
 use crate::signals::start_without_signals;
 
-/// The kernel's timers get coarser beyond this.
-pub(super) const LIFETIME_MAX_S: u64 = 8;
 /// How late the kernel may remove an address. It checks at most once a second, with a timer that may be a little late.
 const KERNEL_LAG: Duration = Duration::from_millis(1_300);
 /// The pause between two looks at the links.
@@ -55,7 +54,12 @@ impl AddressKeeper {
         let trouble = Arc::new(Mutex::new(link_trouble(addresses)));
         let leases =
             addresses.iter().map(|&address| Lease { address, ends: None, looks: 0 }).collect();
-        let worker = Worker { leases, until: None, trouble: Arc::clone(&trouble) };
+        let worker = Worker {
+            leases,
+            lone: LoneAddresses::default(),
+            until: None,
+            trouble: Arc::clone(&trouble),
+        };
         start_without_signals("address", move || worker.run(&inbox))?;
         Ok(Self { orders, until: None, trouble })
     }
@@ -164,6 +168,7 @@ impl Lease {
 
 struct Worker {
     leases: Vec<Lease>,
+    lone: LoneAddresses,
     until: Option<Instant>,
     trouble: Arc<Mutex<Option<String>>>,
 }
@@ -193,7 +198,7 @@ impl Worker {
 
     /// Brings the links into line with the last order.
     fn look(&mut self) -> Result<(), String> {
-        let links = Links::read()?;
+        let links = Links::read_with(&mut self.lone)?;
         let until = self.until.filter(|it| clock::now() + LOOK_EVERY < *it);
         let results: Vec<_> = (self.leases.iter_mut())
             .map(|lease| match until {

@@ -125,8 +125,33 @@ fn an_address_in_use_is_refused_and_one_that_differs_is_a_problem() {
     }
     let first = own(&cluster, 0, &ADDRESSES);
     await_served(&cluster, &visitor, 0);
+    // The writer now answers from two cards. Only a third answer is a conflict.
+    cluster.network().add_card(cluster.host(0));
+    ip(cluster.host(0), "address add 192.168.77.1/24 dev eth1");
+    ip(&visitor, "link set eth0 address 02:00:00:00:00:04");
+    ip(&visitor, "address add 10.77.0.100/32 dev eth0");
+    finish(own(&cluster, 1, &ADDRESSES[..1]), 1, "is in use: 02:00:00:00:00:04 answers");
+    ip(&visitor, "address delete 10.77.0.100/32 dev eth0");
     let second = own(&cluster, 1, &ADDRESSES[..1]);
     cluster.await_problems(&[2], &["standby-unfit,member=node2,directory=app"]);
     stop(second);
     stop(first);
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn an_address_that_clients_may_not_reach_is_taken_with_a_warning() {
+    let Some((cluster, visitor)) = start() else { return };
+    // Like WireGuard's, this link has a network but no ARP.
+    ip(cluster.host(0), "link add wg0 up arp off type veth peer name far");
+    ip(cluster.host(0), "link set far up");
+    ip(cluster.host(0), "address add 10.88.0.1/24 dev wg0");
+    let owner = own(&cluster, 0, &[ADDRESSES, ["10.88.0.100/24", "10.77.9.100/16"]].concat());
+    await_served(&cluster, &visitor, 0);
+    kill_process(Pid::from_child(&owner), Signal::TERM).unwrap();
+    let log = String::from_utf8(owner.wait_with_output().unwrap().stderr).unwrap();
+    let warnings: Vec<_> = log.lines().filter(|it| it.contains("warning: ")).collect();
+    let [tunnel, prefix] = warnings[..] else { panic!("{log}") };
+    assert!(tunnel.contains("10.88.0.100 cannot follow") && tunnel.contains("wg0"), "{log}");
+    assert!(prefix.contains("10.77.9.100 is outside") && prefix.contains("10.77.0.1/24"), "{log}");
 }

@@ -19,6 +19,7 @@ use pickbox_store::services::{
     ATTRIBUTE_NAMES_MAX, ServiceOrder, ServiceRecord, accepting_command,
 };
 use pickbox_supervisor::Member;
+use pickbox_supervisor::addresses::link_warnings;
 use pickbox_supervisor::engines::Container;
 
 use super::placement::usual_directory;
@@ -44,6 +45,7 @@ impl Addition {
         self.check_named_things()?;
         self.reach_plan = self.check_reach()?;
         let mut warnings = separate_services(&self.note.units.name, &self.members);
+        warnings.extend(link_warnings(&self.reach().addresses));
         if self.note.stage != Stage::Planned && self.known.is_none() {
             return Ok(warnings);
         }
@@ -144,10 +146,10 @@ impl Addition {
             ));
         }
         for name in &layout.parts.containers {
-            match Container::named(host, name).map(|it| it.restart_remedy()) {
+            match Container::named(host, name).map(|it| it.restart_remedy(host)) {
                 Some(Some(remedy)) => {
                     return refuse(format!(
-                        "The container {name} would start at each boot, also on a standby. Run `{remedy}`."
+                        "The container {name} would start at each boot, also on a standby. {remedy}"
                     ));
                 }
                 // A unit may create it.
