@@ -124,6 +124,9 @@ pub fn takeover_cause(Takeover { from, ailment, .. }: &Takeover) -> String {
             "{former} stopped answering: the host, its network, its daemon or its supervisor failed, or most hosts \
              were shut down"
         ),
+        (Some(TurnEnd::Failed(_) | TurnEnd::FailedToStart(_)), Some(text)) => {
+            format!("on {former} it {}, and that host reported: \"{text}\"", turn_words(from))
+        }
         (_, Some(text)) => format!("{former} gave the service up, and reported: \"{text}\""),
         _ => format!("on {former} it {}", turn_words(from)),
     }
@@ -235,6 +238,18 @@ mod tests {
             ..ServiceRecord::default()
         };
         failed_move_words(&record).unwrap()
+    }
+
+    #[test]
+    fn a_takeover_after_a_failure_names_the_unit() {
+        let from =
+            Turn { node: "web2".to_owned(), end: Some(TurnEnd::Failed(1)), ..Turn::default() };
+        let ailment = Some("nginx.service has failed".to_owned());
+        let takeover = Takeover { from, to: Turn::default(), ailment, cut_ms: None };
+        assert_eq!(
+            takeover_cause(&takeover),
+            "on web2 it failed with exit code 1, and that host reported: \"nginx.service has failed\""
+        );
     }
 
     #[test]

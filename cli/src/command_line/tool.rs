@@ -11,7 +11,7 @@ use pickbox_host::exit::CliError;
 use pickbox_host::installed;
 use pickbox_host::text::{output, words};
 use pickbox_site::{host, service};
-use pickbox_supervisor::{CgroupEntry, Reaper, UnitKiller, UnitRunner, guard, resumer};
+use pickbox_supervisor::{CgroupEntry, Reaper, Trial, UnitKiller, UnitRunner, guard, resumer};
 
 use crate::command_line::arguments::{self, Parsed};
 use crate::command_line::mistakes::usage_error;
@@ -44,6 +44,8 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
         runner.serve()
     } else if let Some(killer) = UnitKiller::asked_for(&words) {
         Ok(killer.serve())
+    } else if let Some(trial) = Trial::asked_for(&words) {
+        trial.serve()
     } else if let Some(entry) = CgroupEntry::asked_for(&words) {
         Err(entry.serve())
     } else {

@@ -1,20 +1,26 @@
 //! Runs the command of `--check` again and again while the service runs, in a thread of its own.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, Read, Seek};
+use std::ffi::OsString;
+use std::io::{self, PipeReader, PipeWriter, Read};
 use std::os::unix::process::ExitStatusExt;
+use std::path::PathBuf;
 use std::process::ExitStatus;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
+use std::{env, fs};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TryRecvError, bounded};
+use nix::unistd::{Uid, User};
 use pickbox_host::exit::CliError;
+use pickbox_host::files::{self, PRIVATE_FILE};
 use pickbox_host::program;
 use pickbox_host::text::output::say;
 use pickbox_raft::clock;
-use rustix::fs::{MemfdFlags, memfd_create};
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::fs::{Mode, fchmod};
 use rustix::process::RawPid;
+use rustix::time::Timespec;
 
 use crate::command_group::CommandGroup;
 use crate::machine::{CheckResult, Time};
@@ -30,25 +36,34 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause between two looks at a check that runs.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// So much of the output of a failed check is shown.
-const OUTPUT_BYTES_MAX: u64 = 500;
+const OUTPUT_BYTES_MAX: usize = 500;
+/// The capacity of a pipe.
+const PIPE_BYTES: usize = 64 << 10;
 /// A service works if it uses this much of a core or of the disk within the window. Answering a check takes less.
 const WORK_WINDOW: Duration = Duration::from_secs(5);
 const WORK_TICKS: u64 = 25;
 const WORK_BYTES: u64 = 256 << 10;
 
+/// The variables of this process's account, for a check that would lack them. systemd sets them only for a unit with
+/// `User=`, and the clients of databases look for their password below `HOME`.
+static ACCOUNT: LazyLock<Vec<(&str, OsString)>> = LazyLock::new(|| {
+    let Ok(Some(user)) = User::from_uid(Uid::effective()) else { return Vec::new() };
+    let name = OsString::from(user.name);
+    vec![("HOME", user.dir.into()), ("USER", name.clone()), ("LOGNAME", name)]
+});
+
 /// How a check failed.
 #[derive(Debug)]
-pub struct CheckFailure {
+pub(crate) struct CheckFailure {
     /// Words that follow "the check".
-    pub why: String,
+    why: String,
     /// The start of its output, on one line. It stays on this host.
-    pub output: String,
+    output: String,
 }
 
 impl CheckFailure {
     /// Both, for the admin of this host.
-    #[must_use]
-    pub fn words(&self) -> String {
+    pub(crate) fn words(&self) -> String {
         if self.output.is_empty() {
             self.why.clone()
         } else {
@@ -58,10 +73,7 @@ impl CheckFailure {
 }
 
 /// Runs a check once.
-///
-/// # Errors
-/// If it fails.
-pub fn run_check(script: &str) -> Result<(), CheckFailure> {
+pub(crate) fn run_check(script: &str) -> Result<(), CheckFailure> {
     let began = clock::now();
     run_until(script, || clock::now() >= began + TIMEOUT)
 }
@@ -81,22 +93,55 @@ fn run_until(script: &str, is_over: impl Fn() -> bool) -> Result<(), CheckFailur
 
 /// The status unless its time was over, and the output. No process of it is left.
 fn execute(script: &str, is_over: impl Fn() -> bool) -> io::Result<(Option<ExitStatus>, String)> {
-    // A pipe would block a long output, and a file needs a disk with room.
-    let mut output = File::from(memfd_create(c"check", MemfdFlags::CLOEXEC)?);
+    let (mut output, writer) = Output::open()?;
     let mut command = program("/bin/sh");
-    command.args(["-c", script]).stdout(output.try_clone()?).stderr(output.try_clone()?);
+    command.args(["-c", script]).stdout(writer.try_clone()?).stderr(writer);
+    command.envs(ACCOUNT.iter().filter(|(name, _)| env::var_os(name).is_none()).cloned());
     let mut group = CommandGroup::new(None)?;
     with_signals_admitted(|| group.spawn(&mut command))?;
+    // It holds the writing end of the pipe.
+    drop(command);
     let mut status = None;
     while status.is_none() && !is_over() {
-        status = group.wait(LOOK_EVERY)?;
+        let is_open = output.read(LOOK_EVERY);
+        status = group.wait(if is_open { Duration::ZERO } else { LOOK_EVERY })?;
     }
     group.signal(rustix::process::Signal::KILL);
     group.wait(TIMEOUT)?;
-    let mut bytes = Vec::new();
-    output.rewind()?;
-    output.take(OUTPUT_BYTES_MAX).read_to_end(&mut bytes)?;
-    Ok((status, String::from_utf8_lossy(&bytes).replace(char::is_control, " ").trim().to_owned()))
+    output.read(Duration::ZERO);
+    Ok((status, output.line()))
+}
+
+/// The start of what a check prints. The rest is read and dropped, so the check neither blocks nor fails for it.
+struct Output {
+    pipe: PipeReader,
+    kept: Vec<u8>,
+}
+
+impl Output {
+    fn open() -> io::Result<(Self, PipeWriter)> {
+        let (pipe, writer) = io::pipe()?;
+        // A check that changes its user may open `/dev/stderr`.
+        fchmod(&writer, Mode::from_raw_mode(0o622))?;
+        Ok((Self { pipe, kept: Vec::new() }, writer))
+    }
+
+    /// Reads once, if anything comes within `patience`. Returns whether more can come.
+    fn read(&mut self, patience: Duration) -> bool {
+        let timeout = Timespec::try_from(patience).unwrap_or_default();
+        if poll(&mut [PollFd::new(&self.pipe, PollFlags::IN)], Some(&timeout)) != Ok(1) {
+            return true;
+        }
+        let mut buffer = vec![0; PIPE_BYTES];
+        let count = self.pipe.read(&mut buffer).unwrap_or(0);
+        buffer.truncate(count.min(OUTPUT_BYTES_MAX - self.kept.len()));
+        self.kept.extend(buffer);
+        count > 0
+    }
+
+    fn line(&self) -> String {
+        String::from_utf8_lossy(&self.kept).replace(char::is_control, " ").trim().to_owned()
+    }
 }
 
 /// What the checks of one start have found: the latest result, and when the service last worked.
@@ -112,6 +157,8 @@ pub(crate) struct Checker {
 /// What is checked.
 pub(crate) struct CheckedService {
     pub(crate) script: String,
+    /// The file from which the commands on this host learn how the check fails.
+    pub(crate) report: Option<PathBuf>,
     pub(crate) extent: Extent,
     pub(crate) place: Option<DataPlace>,
     pub(crate) pauses: PauseClock,
@@ -156,6 +203,9 @@ impl CheckedService {
             let has_worked = result.is_err() && meter.has_worked(now, || self.usage());
             let failure = result.err();
             let why = failure.as_ref().map(|it| it.why.clone());
+            if !is_starting {
+                self.report(failure.as_ref());
+            }
             if !is_starting && why != said {
                 let words = failure.map_or("passes".to_owned(), |it| it.words());
                 say(format_args!("pickbox: the check {}.", words.trim_end_matches('.')));
@@ -168,6 +218,15 @@ impl CheckedService {
                 findings.1 = now.duration_since(self.origin);
             }
         }
+    }
+
+    /// The report only adds to messages, so it may fail.
+    fn report(&self, failure: Option<&CheckFailure>) {
+        let Some(path) = &self.report else { return };
+        let _ = match failure.map(|it| format!("its check {}", it.words())) {
+            Some(text) => files::replace(path, text.as_bytes(), PRIVATE_FILE),
+            None => fs::remove_file(path),
+        };
     }
 
     fn usage(&self) -> BTreeMap<RawPid, Usage> {
@@ -222,7 +281,21 @@ impl WorkMeter {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write;
+
     use super::*;
+
+    #[test]
+    fn only_the_start_of_a_long_output_is_kept_and_the_rest_can_be_written() {
+        let (mut output, mut writer) = Output::open().unwrap();
+        writer.write_all(b"denied\n").unwrap();
+        for _ in 0..1_000 {
+            writer.write_all(&[b'x'; 300]).unwrap();
+            assert!(output.read(Duration::ZERO));
+        }
+        assert_eq!(output.kept.len(), OUTPUT_BYTES_MAX);
+        assert!(output.line().starts_with("denied xx"));
+    }
 
     #[test]
     fn only_what_was_used_since_the_last_look_is_work() {

@@ -25,8 +25,8 @@ use pickbox_store::pattern::Pattern;
 use pickbox_store::requests::{Freshness, Scope};
 use pickbox_store::rules::RuleChange;
 use pickbox_store::services::{
-    ListedService, Maintenance, Notice, ServiceAction, ServiceDetails, ServiceOrder, ServiceRecord,
-    TurnReport,
+    Ailment, HostCondition, ListedService, Maintenance, Notice, ServiceAction, ServiceDetails,
+    ServiceOrder, ServiceRecord, TurnEnd, TurnReport,
 };
 use pickbox_store::writers::standbys_path;
 
@@ -274,6 +274,7 @@ impl Driver<'_> {
                 ));
             }
             Action::Report(token, report) => {
+                self.report_failed_unit(report);
                 change_service(target, path, ServiceAction::Report(token, report))?;
             }
             Action::CheckHealth => self.check_health()?,
@@ -317,6 +318,21 @@ impl Driver<'_> {
         Ok(Event::Done)
     }
 
+    /// Names the unit that has made a turn fail. The log keeps the ailment that a turn has when it ends.
+    fn report_failed_unit(&self, report: TurnReport) {
+        if let TurnReport::Ended { how: TurnEnd::Failed(_) | TurnEnd::FailedToStart(_), .. } =
+            report
+            && let Some(failure) = self.service.unit().and_then(Unit::failure)
+            && self.lookout.has_details()
+        {
+            let ailment = Some(Ailment::new(failure, true));
+            let condition = HostCondition { ailment, ..self.assignment.setup.clone() };
+            let action = ServiceAction::Condition(Box::new(condition));
+            // The end has to be reported in any case, and the log of this host has the name too.
+            let _ = change_service(self.target, &self.assignment.path, action);
+        }
+    }
+
     fn start_guard(&mut self) -> Result<(), CliError> {
         self.lookout.set_writer(true);
         self.start_pauser()?;
@@ -332,6 +348,7 @@ impl Driver<'_> {
         let (Some(script), Some(job)) = (self.check, &self.job) else { return Ok(()) };
         self.checker = Some(Checker::start(CheckedService {
             script: script.to_owned(),
+            report: self.service.unit().and_then(Unit::check_report),
             extent: self.service.extent(job.group(), self.cgroup.as_ref()),
             place: self.place(),
             pauses: self.pauser.as_ref().map(Pauser::clock).unwrap_or_default(),
@@ -344,7 +361,8 @@ impl Driver<'_> {
         (self.inspector, self.checker) = (None, None);
         if let Some(job) = self.job.take() {
             job.finish(&self.signals).map_err(|error| self.service.cannot_run(error))?;
-            self.service.confirm_end(self.place().as_ref())?;
+            let place = self.place();
+            self.service.confirm_end(place.as_ref())?;
             self.pauser.iter().for_each(Pauser::note_end);
             self.cgroup = None;
         }
@@ -424,6 +442,7 @@ impl Driver<'_> {
         let job = self.job.as_mut().ok_or_else(no_guard)?;
         if let Some(pauser) = &self.pauser {
             pauser.set_deadline(job.termination_before(deadline));
+            pauser.set_started(self.service.progress().has_started);
         }
         job.watch(deadline, &mut self.signals)
     }

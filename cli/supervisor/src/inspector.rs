@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use crossbeam_channel::{RecvTimeoutError, Sender, bounded};
@@ -37,6 +38,8 @@ struct Inspection {
     /// The unit after which the service is named.
     own: String,
     layout: ServiceLayout,
+    /// The paths of its data.
+    data: Vec<PathBuf>,
     members: Members,
     lost_aliases: Vec<(String, String)>,
     extent: Extent,
@@ -55,6 +58,7 @@ impl Inspector {
             directory: directory.clone(),
             own: unit.name().to_owned(),
             layout: unit.layout().clone(),
+            data: unit.data().to_vec(),
             members: unit.members().clone(),
             lost_aliases: Vec::new(),
             extent: unit.extent(),
@@ -78,7 +82,8 @@ impl Inspector {
 impl Inspection {
     fn read_units(&mut self) {
         let host = Host::real();
-        if let Ok(members) = Members::find(&host, &self.own, &self.layout.units(&self.own)) {
+        let named = self.layout.units(&self.own);
+        if let Ok(members) = Members::find(&host, &self.own, &named, &self.data) {
             self.members = members;
         }
         self.lost_aliases = self.members.lost_aliases(&host);
@@ -130,7 +135,7 @@ impl Inspection {
         if let Some((other, there)) = elsewhere.filter(|_| !accepts_other_hosts(&own())) {
             let other = shell_word(other);
             return Some(format!(
-                "{other} requires it and runs on {there}, and it accepts no connections from other hosts: run `pickbox \
+                "{other} depends on it and runs on {there}, and it accepts no connections from other hosts: run `pickbox \
                  service move {other} {node}`. To keep them together, remove {name}, and add its unit and data to {other}"
             ));
         }

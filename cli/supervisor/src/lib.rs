@@ -31,9 +31,9 @@ pub mod settings;
 mod signals;
 pub mod stop_order;
 mod terminal;
+mod trial;
 mod unit;
 
-pub use checker::{CheckFailure, run_check};
 pub use command_group::CommandGroup;
 pub use driver::{Duties, supervise};
 pub use foreground::{LockedEnd, run_while_held};
@@ -45,6 +45,8 @@ pub use pausing::{CgroupEntry, CutOptions, resumer};
 pub use reaper::Reaper;
 pub use service::{Service, StopOptions};
 pub use signals::start_without_signals;
+pub use trial::Trial;
 pub use unit::{
-    Member, Members, Role, UnitKiller, UnitRunner, cover_boot, full_name, stop_within, uncover,
+    Member, Members, Role, UnitKiller, UnitRunner, cover_boot, full_name, local_check_failure,
+    local_part_failure, stop_within, uncover, units_naming,
 };

@@ -56,6 +56,8 @@ struct Run {
     starts: u64,
     /// Where its processes are, unless it has ended.
     extent: Option<Extent>,
+    /// Whether its start is complete.
+    has_started: bool,
     /// When it is ended unless its lock is renewed. It must be able to handle signals then.
     deadline: Option<Instant>,
     /// The length of its earlier pauses, and since when it has been paused.
@@ -156,6 +158,11 @@ impl Pauser {
     /// During maintenance, a service without a process gets cuts too. Each start ends that.
     pub(crate) fn set_maintenance(&self, is_on: bool) {
         self.run.lock().is_in_maintenance = is_on;
+    }
+
+    /// Says whether the start of the service is complete. Until then it need not have a process.
+    pub(crate) fn set_started(&self, has_started: bool) {
+        self.run.lock().has_started = has_started;
     }
 
     /// All processes of the service were ended.

@@ -207,8 +207,8 @@ impl Service {
     }
 
     /// Call it when the leftovers were ended. It ends the jobs in the directory at `place` too.
-    pub(crate) fn confirm_end(&self, place: Option<&DataPlace>) -> Result<(), CliError> {
-        match &self.kind {
+    pub(crate) fn confirm_end(&mut self, place: Option<&DataPlace>) -> Result<(), CliError> {
+        match &mut self.kind {
             Kind::Command { .. } => {
                 let spared = ProcessStat::refuses_signals;
                 Extent::default().end_processes(place, |waited| waited < JOB_GRACE, spared);

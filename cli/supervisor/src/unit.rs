@@ -21,7 +21,7 @@ use std::{fs, io};
 
 use pickbox_host::Host;
 use pickbox_host::exit::CliError;
-use pickbox_host::installed::service_layout::ServiceLayout;
+use pickbox_host::installed::service_layout::{ServiceLayout, data_paths};
 use pickbox_host::text::output::say;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::{shell_path, shell_word};
@@ -37,6 +37,7 @@ use crate::pausing::Extent;
 use crate::processes::KILLED_MAX;
 use crate::stop_order::units_around;
 
+pub use self::definition::units_naming;
 pub(crate) use self::gate::GateSpan;
 pub use self::gate::{cover_boot, uncover};
 pub use self::members::{Member, Members, Role};
@@ -66,6 +67,8 @@ pub(crate) struct Unit {
     /// The path of `pickbox`. That of this process gets a suffix when the package is upgraded.
     program: PathBuf,
     layout: ServiceLayout,
+    /// The paths of its data.
+    data: Vec<PathBuf>,
     members: Members,
     /// The sockets and paths that were found in use. They stay so, although a standby has stopped them.
     triggers: BTreeSet<String>,
@@ -73,6 +76,8 @@ pub(crate) struct Unit {
     gate: Option<Gate>,
     span: GateSpan,
     link: Option<RunnerLink>,
+    /// The unit or container whose failure has ended the latest run, as a sentence.
+    failure: Option<String>,
     read_at: Instant,
     /// The times of [`WATCHED`] when the members were found.
     stamps: Option<[Option<SystemTime>; 2]>,
@@ -86,11 +91,13 @@ impl Unit {
             kill,
             program: std::env::current_exe().unwrap_or_default().with_file_name("pickbox"),
             layout: ServiceLayout::default(),
+            data: Vec::new(),
             members: Members::default(),
             triggers: BTreeSet::new(),
             gate: None,
             span: GateSpan::Lasting,
             link: None,
+            failure: None,
             read_at: clock::now(),
             stamps: None,
         };
@@ -110,6 +117,19 @@ impl Unit {
 
     pub(crate) fn layout(&self) -> &ServiceLayout {
         &self.layout
+    }
+
+    pub(crate) fn data(&self) -> &[PathBuf] {
+        &self.data
+    }
+
+    pub(crate) fn failure(&self) -> Option<&str> {
+        self.failure.as_deref()
+    }
+
+    /// Where to say how the check fails, if this process may.
+    pub(crate) fn check_report(&self) -> Option<PathBuf> {
+        self.gate.is_some().then(|| gate::check_report_of(&self.name))
     }
 
     pub(crate) fn members(&self) -> &Members {
@@ -165,7 +185,10 @@ impl Unit {
     }
 
     fn find_members(&mut self) -> Result<(), CliError> {
-        self.members = Members::find(&Host::real(), &self.name, &self.layout.units(&self.name))?;
+        let host = Host::real();
+        self.data = self.note_name().map(|it| data_paths(&host, it)).unwrap_or_default();
+        self.members =
+            Members::find(&host, &self.name, &self.layout.units(&self.name), &self.data)?;
         for trigger in self.members.all.iter_mut().filter(|it| it.role == Role::Trigger) {
             trigger.is_used |= self.triggers.contains(&trigger.unit);
         }
@@ -208,6 +231,8 @@ impl Unit {
         folder: Option<&Path>,
         directory: &RelPath,
     ) -> io::Result<Command> {
+        self.failure = None;
+        let _ = self.check_report().map(fs::remove_file);
         let directory = String::from_utf8_lossy(directory.as_bytes()).into_owned();
         let mounts = folder.map(|it| self.layout.mounts(&it.join(&directory))).unwrap_or_default();
         if let Some(mount) = mounts.iter().find(|it| !it.is_in_place()) {
@@ -217,6 +242,7 @@ impl Unit {
         let runner = UnitRunner {
             own: self.name.clone(),
             named: self.layout.units(&self.name),
+            data: self.data.clone(),
             triggers: self.triggers.iter().cloned().collect(),
             containers: self.layout.parts.containers.iter().cloned().collect(),
             roster: Roster {
@@ -277,7 +303,8 @@ impl Unit {
     }
 
     /// Waits for the effect of the kill script.
-    pub(crate) fn confirm_end(&self) -> Result<(), CliError> {
+    pub(crate) fn confirm_end(&mut self) -> Result<(), CliError> {
+        self.failure = self.roster_path().and_then(|it| Roster::read(&it)?.failure);
         let (host, units) = (Host::real(), self.members.stop_order());
         if stop_within(&host, &units, STOP_COMMAND_MAX).is_err() {
             let _ = host.systemctl(&[&["kill", "--signal", "KILL", "--"], &*units].concat());
@@ -296,6 +323,18 @@ impl Unit {
         start_in_background(&roster.companions.iter().map(String::as_str).collect::<Vec<_>>());
         let _ = fs::remove_file(path);
     }
+}
+
+/// How the check of the service with this unit fails on this host, with its output. Only root can read that.
+#[must_use]
+pub fn local_check_failure(unit: &str) -> Option<String> {
+    fs::read_to_string(gate::check_report_of(unit)).ok()
+}
+
+/// The part of the service with this unit that has failed last in its current run on this host, as a sentence.
+#[must_use]
+pub fn local_part_failure(unit: &str) -> Option<String> {
+    Roster::read(&gate::roster_of(unit))?.failure
 }
 
 fn start_in_background(units: &[&str]) {

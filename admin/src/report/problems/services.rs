@@ -33,7 +33,7 @@ pub(in crate::report) fn of_service(report: &StatusReport, status: &WriterStatus
         )
     });
     let texts = [
-        (ProblemKind::ServiceFailing, failing_text(status)),
+        (ProblemKind::ServiceFailing, failing_text(status, &ServiceDetails::default())),
         (ProblemKind::ServiceDown, down_text(status)),
         (ProblemKind::NoStandby, alone_text(report, status)),
         (ProblemKind::ServiceTwoVoters, two_voters),
@@ -59,6 +59,13 @@ pub fn of_supervisors(
         let directory = path.to_string();
         let mut found = of_notices(report, &directory, details);
         if let Some(status) = report.writers.iter_mut().find(|it| it.directory == directory) {
+            let is_failing = |it: &Problem| it.kind == ProblemKind::ServiceFailing;
+            // This takes the place of the same problem without the unit that has failed.
+            if !found.iter().any(is_failing)
+                && let Some(text) = failing_text(status, details)
+            {
+                found.push(Problem::new(ProblemKind::ServiceFailing, &report.node_id, text));
+            }
             found.extend(of_addresses(status, details));
             let settings = of_settings(status, details, &found);
             found.extend(settings.problems);
@@ -179,14 +186,17 @@ fn is_absent(status: &WriterStatus, record: &ServiceRecord, host: &NodeReport) -
     !(is_there || is_explained || is_returning)
 }
 
-fn failing_text(status: &WriterStatus) -> Option<String> {
+fn failing_text(status: &WriterStatus, details: &ServiceDetails) -> Option<String> {
     if status.state != Some(ServiceState::Failing) {
         return None;
     }
     let last = status.service.as_ref()?.turns.iter().rfind(|turn| {
         turn.crashes > 0 || matches!(turn.end, Some(TurnEnd::Failed(_) | TurnEnd::FailedToStart(_)))
     });
-    let last = last.map(|turn| format!(" (on {} it {})", turn.node, turn_words(turn)));
+    let last = last.map(|turn| {
+        let cause = details.last_ailment(turn).map(|it| format!(": {it}")).unwrap_or_default();
+        format!(" (on {} it {}{cause})", turn.node, turn_words(turn))
+    });
     Some(format!(
         "the service in {} keeps failing{}: read its messages on its hosts",
         status.directory,

@@ -46,6 +46,22 @@ impl LocalService {
     }
 }
 
+/// The fields of the note that say where the data is.
+#[derive(Deserialize)]
+struct DataNote {
+    folder: PathBuf,
+    directory: PathBuf,
+    #[serde(flatten)]
+    layout: ServiceLayout,
+}
+
+/// All [paths of the data](ServiceLayout::paths) of the service with this name. One that was set up by hand has none.
+#[must_use]
+pub fn data_paths(host: &Host<'_>, name: &str) -> Vec<PathBuf> {
+    let note = serde_json::from_str::<DataNote>(&host.text(&note_path(name).to_string_lossy()));
+    note.map(|it| it.layout.paths(&it.folder.join(&it.directory))).unwrap_or_default()
+}
+
 /// A directory of the folder, and where the service expects it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataMount {
@@ -80,6 +96,12 @@ impl ServiceLayout {
             point: point.into(),
         };
         whole.chain(self.parts.data.iter().map(part)).collect()
+    }
+
+    /// All paths that lead to its data: the mount points, and its directory at `top`.
+    #[must_use]
+    pub fn paths(&self, top: &Path) -> Vec<PathBuf> {
+        self.mounts(top).into_iter().map(|it| it.point).chain([top.to_owned()]).collect()
     }
 
     /// The command that adds it to a host.

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_admin::service_words::{failed_move_words, trouble_words, turn_words};
+use pickbox_admin::service_words::{failed_move_words, trouble_words};
 use pickbox_client::SharedFlags;
 use pickbox_client::ask::fetch_status;
 use pickbox_client::services::{change_service, fetch_listed, fetch_service};
@@ -18,6 +18,7 @@ use pickbox_store::services::{
     TurnPhase,
 };
 
+use super::failed_turn;
 use super::lookup::{FoundService, find};
 
 /// The default of `--timeout`.
@@ -208,8 +209,14 @@ impl FoundService {
     ) -> Result<ServiceRecord, CliError> {
         let (mut settled_at, mut hopeless_at) = (after(SETTLING), after(REACTION));
         let mut has_settled = false;
+        let mut has_explained = false;
         let record = self.watch(until, |record| {
             self.check_turns(before, record)?;
+            // A start may take minutes before it is given up.
+            if !has_explained && let Some(words) = failed_turn::delay(self, record) {
+                say(format_args!("Waiting: {} {words}.", shell_word(record.label())));
+                has_explained = true;
+            }
             match record.running() {
                 _ if record.order.bar().is_some() => {
                     return Err(self.failure("was stopped meanwhile"));
@@ -225,8 +232,8 @@ impl FoundService {
             Ok(has_settled || clock::now() >= hopeless_at)
         })?;
         if !has_settled {
-            if let Some((node, ailment)) = self.details()?.ailment() {
-                return Err(self.failure(&format!("runs on {node}, but {}", ailment.text)));
+            if let Some(words) = failed_turn::delay(self, &record) {
+                return Err(self.failure(&words));
             }
             return Err(self.failure("has not started yet. It starts when a host can run it; `pickbox status` shows what is missing"));
         }
@@ -253,16 +260,7 @@ impl FoundService {
                 matches!(turn.end, Some(TurnEnd::Failed(_) | TurnEnd::FailedToStart(_)));
             let has_crashed = turn.crashes > former.map_or(0, |it| it.crashes);
             if former.is_none_or(|it| it.end.is_none()) && (has_failed || has_crashed) {
-                let has_check = self.details()?.condition_on(&turn.node).has_check;
-                let what = if has_check && !has_failed {
-                    "crashed or does not pass its check".to_owned()
-                } else {
-                    turn_words(turn)
-                };
-                return Err(self.failure(&format!(
-                    "does not work on {}: it {what}. Read its messages there. The other hosts try it next",
-                    turn.node
-                )));
+                return Err(self.failure(&failed_turn::words(self, now, turn)?));
             }
         }
         Ok(())

@@ -4,6 +4,7 @@ mod add;
 mod control;
 mod dependents;
 mod differences;
+mod failed_turn;
 mod list;
 mod local;
 mod lookup;

@@ -11,6 +11,8 @@ pub(super) enum Obstacle {
     NoFolder,
     NoContainer,
     NoProcess,
+    /// It has no process, and its start is not complete.
+    NotStarted,
     /// This process may not be signalled or examined.
     Denied(RawPid),
     TooManyFiles,
@@ -32,6 +34,7 @@ impl fmt::Display for Obstacle {
                  itself or parts of it, not a directory above it",
             ),
             Self::NoProcess => f.write_str("none of its processes was found. If they belong to another unit, pass that one to --unit"),
+            Self::NotStarted => f.write_str("it is still waiting for its start. Cuts begin when it has a process"),
             Self::Denied(pid) => write!(
                 f,
                 "this user may not stop its process {pid}, or list that one's open files. Run `pickbox own` as root, \

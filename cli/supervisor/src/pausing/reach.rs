@@ -134,7 +134,7 @@ impl Reach {
             return Err(Obstacle::NoContainer);
         }
         if run.extent.is_some() && processes.is_empty() && !run.is_in_maintenance {
-            return Err(Obstacle::NoProcess);
+            return Err(if run.has_started { Obstacle::NoProcess } else { Obstacle::NotStarted });
         }
         if let Some(process) =
             processes.iter().find(|it| it.freezer.is_none() && it.stat.refuses_signals())

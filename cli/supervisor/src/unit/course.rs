@@ -103,6 +103,11 @@ impl Course {
         ends.then_some((!has_started && !self.was_active).into())
     }
 
+    /// The time of its latest automatic restart within [`PERIOD`].
+    pub(super) fn last_restart(&self) -> Option<Time> {
+        self.recent.last().copied()
+    }
+
     pub(super) fn keeps_failing(&self) -> bool {
         self.recent.len() >= RESTARTS_MAX
     }

@@ -1,6 +1,7 @@
 //! What the files of a unit say: what it needs from its host, and how long it may take to stop.
 
 use std::ffi::OsStr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use nix::unistd::{Group, User};
@@ -14,8 +15,15 @@ use crate::engines;
 use crate::service::{STOP_TIMEOUT, is_installed};
 
 const PROPERTIES: &str = "LoadState,Wants,Requires,BindsTo,Requisite,After,TriggeredBy,Triggers,ConsistsOf,RequiredBy,\
-                          BoundBy,RequisiteOf,ExecStart,ExecStop,ExecStopPost,TimeoutStopUSec,User,Group,DynamicUser,\
+                          BoundBy,RequisiteOf,WantedBy,UpheldBy,ExecStart,ExecStop,ExecStopPost,TimeoutStopUSec,User,Group,DynamicUser,\
                           Slice,Type,RemainAfterExit,UnitFileState,ActiveState,FragmentPath,DropInPaths";
+/// The properties in which a unit can name a path that it uses.
+const PATHS: &str = "ExecStart,ExecStartPre,WorkingDirectory,Environment,ReadWritePaths,ReadOnlyPaths,BindPaths,\
+                     BindReadOnlyPaths,RequiresMountsFor";
+/// The properties with the units that start a unit.
+const STARTED_BY: [&str; 5] = ["WantedBy", "RequiredBy", "BoundBy", "UpheldBy", "TriggeredBy"];
+/// The properties with the units that the start of a unit starts too.
+pub(super) const PULLS_IN: [&str; 3] = ["Wants", "Requires", "BindsTo"];
 /// With one of these, the unit finds its program where this process cannot look.
 const OWN_VIEW: &str = "RootDirectory,RootImage,BindPaths,BindReadOnlyPaths,MountImages,ExtensionImages,\
                         ExtensionDirectories,ExecSearchPath";
@@ -47,7 +55,8 @@ pub(super) struct Definition(UnitProperties);
 
 impl Definition {
     pub(super) fn read_all(host: &Host<'_>, units: &[String]) -> Result<Vec<Self>, CliError> {
-        Ok(host.units(units, &format!("{PROPERTIES},{OWN_VIEW}"))?.into_iter().map(Self).collect())
+        let properties = format!("{PROPERTIES},{OWN_VIEW},{PATHS}");
+        Ok(host.units(units, &properties)?.into_iter().map(Self).collect())
     }
 
     /// The name by which other units refer to it, even if it was read by an alias.
@@ -132,7 +141,17 @@ impl Definition {
 
     /// Whether its start also starts that unit.
     pub(super) fn pulls_in(&self, unit: &str) -> bool {
-        ["Wants", "Requires", "BindsTo"].iter().flat_map(|it| self.0.list(it)).any(|it| it == unit)
+        PULLS_IN.iter().flat_map(|it| self.0.list(it)).any(|it| it == unit)
+    }
+
+    /// The loaded units that start it. An enabled unit has a target among them.
+    pub(super) fn starters(&self) -> Vec<String> {
+        STARTED_BY.iter().flat_map(|it| self.list(it)).collect()
+    }
+
+    /// Whether its settings name one of these directories, or a path below one.
+    pub(super) fn names_any(&self, directories: &[PathBuf]) -> bool {
+        names_any(&self.0, directories)
     }
 
     /// A time by which systemd has ended the unit itself. Its timeout applies to each command and to the signal, and
@@ -175,9 +194,45 @@ impl Definition {
     }
 }
 
+/// Those of these units whose settings name one of the directories, or a path below one. A pattern such as `*.service`
+/// stands for the loaded units that match it.
+///
+/// # Errors
+/// If systemd does not answer.
+pub fn units_naming(
+    host: &Host<'_>,
+    units: &[&str],
+    directories: &[PathBuf],
+) -> Result<Vec<String>, CliError> {
+    let naming = host.units(units, PATHS)?.into_iter().filter(|it| names_any(it, directories));
+    Ok(naming.map(|it| it.get("Id").to_owned()).collect())
+}
+
+fn names_any(unit: &UnitProperties, directories: &[PathBuf]) -> bool {
+    let mut values = PATHS.split(',').flat_map(|it| unit.all(it));
+    values.any(|value| directories.iter().any(|it| names_path(value, &it.to_string_lossy())))
+}
+
+/// Whether a text has this path, or one below it.
+fn names_path(text: &str, path: &str) -> bool {
+    let continues = |it: char| it.is_alphanumeric() || "-_.".contains(it);
+    text.match_indices(path).any(|(at, _)| {
+        let (before, after) =
+            (text.get(..at).unwrap_or_default(), text.get(at + path.len()..).unwrap_or_default());
+        !before.ends_with(char::is_alphanumeric) && !after.starts_with(continues)
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_path_is_named_only_as_a_whole() {
+        let names = |text| names_path(text, "/var/lib/db");
+        assert!(names("argv[]=tar c /var/lib/db/a ;") && names("BindPaths=-/var/lib/db:/mnt"));
+        assert!(!names("/var/lib/dbus /opt/var/lib/db /var/lib/db.old"));
+    }
 
     fn unit(lines: &str) -> Definition {
         Definition(UnitProperties(format!("{lines}\nLoadState=loaded")))

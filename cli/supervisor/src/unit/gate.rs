@@ -309,6 +309,11 @@ pub(super) fn roster_of(unit: &str) -> PathBuf {
     directory_of(unit).join("roster")
 }
 
+/// The file that says how the check fails, while it does.
+pub(super) fn check_report_of(unit: &str) -> PathBuf {
+    directory_of(unit).join("check")
+}
+
 /// The instance of `pickbox-own@` for a unit.
 pub(super) fn supervisor_of(unit: &str) -> String {
     format!("pickbox-own@{unit}")
@@ -374,7 +379,7 @@ mod tests {
             for unit in &named {
                 host.write_file(&Path::new("/units").join(unit), text).unwrap();
             }
-            let members = Members::find(&host, OWN, &named).unwrap();
+            let members = Members::find(&host, OWN, &named, &[]).unwrap();
             cover_boot(&host, OWN, &members).unwrap();
             let starts = |unit: &String| {
                 let drop_in = host.text(&boot_drop_in(unit).to_string_lossy());

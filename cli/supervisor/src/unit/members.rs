@@ -8,7 +8,7 @@ use pickbox_host::Host;
 use pickbox_host::exit::CliError;
 use pickbox_store::services::HostTrouble;
 
-use super::definition::{Definition, Manner};
+use super::definition::{Definition, Manner, PULLS_IN};
 use super::{cgroups, gate, sockets};
 use crate::service::STOP_TIMEOUT;
 use crate::stop_order::units_around;
@@ -20,6 +20,9 @@ pub enum Role {
     Named,
     /// It has `PartOf=` another member, or a named socket starts it.
     Part,
+    /// Only members start it, with `Wants=` or `Requires=`, and it keeps running and names the data in its settings. It
+    /// is paused and ends with the service. systemd decides what its failure means.
+    PulledIn,
     /// A socket or a path that starts a member. It is active only on the writer.
     Trigger,
     /// A member that a timer or a path starts.
@@ -51,9 +54,11 @@ pub struct Members {
     pub all: Vec<Member>,
     /// The other services and sockets that systemd stops with them.
     pub dependents: BTreeSet<String>,
-    /// The other services of Pickbox that require a member.
+    /// The other services of systemd that a member starts, and that go on running without it.
+    pub neighbours: BTreeSet<String>,
+    /// The other services of Pickbox that require or want a member.
     pub required_by: BTreeSet<String>,
-    /// The other services of Pickbox that a member requires.
+    /// The other services of Pickbox that a member requires or wants.
     pub requires: BTreeSet<String>,
 }
 
@@ -152,6 +157,29 @@ impl Search<'_> {
         }
     }
 
+    /// Adds the units that run only for the members and use the `data`. Returns the others that the members start.
+    fn pull_in(&mut self, data: &[PathBuf]) -> Result<Vec<Definition>, CliError> {
+        loop {
+            let started =
+                self.read(self.related(&PULLS_IN).filter(|it| it.ends_with(".service")))?;
+            let (new, others): (Vec<_>, Vec<_>) =
+                started.into_iter().partition(|it| self.works_for_members(it, data));
+            if new.is_empty() {
+                return Ok(others);
+            }
+            let new = new.into_iter().map(|it| (it.id().to_owned(), (Role::PulledIn, it)));
+            self.found.extend(new);
+        }
+    }
+
+    fn works_for_members(&self, unit: &Definition, data: &[PathBuf]) -> bool {
+        // A unit that only prepares something may undo that when it is stopped, as by unmounting a disk.
+        let keeps_running = !matches!(unit.manner(), Manner::Step | Manner::Lingering);
+        // A unit that anything else starts may have work to do on a standby.
+        let is_exclusive = unit.starters().iter().all(|it| self.found.contains_key(it));
+        keeps_running && is_exclusive && unit.names_any(data) && self.is_free(unit)
+    }
+
     fn member(&self, unit: &str, role: Role, definition: &Definition) -> Member {
         let mut servers = self.found.values().filter(|(_, it)| !it.is_timed());
         let is_pulled_in = servers.any(|(_, it)| it.pulls_in(unit));
@@ -167,7 +195,7 @@ impl Search<'_> {
         };
         let is_chosen = is_named || is_pulled_in || definition.is_enabled();
         let is_used = match role {
-            Role::Job | Role::Guest => false,
+            Role::Job | Role::Guest | Role::PulledIn => false,
             Role::Named | Role::Part => is_chosen,
             Role::Timer => is_chosen || definition.is_active(),
             // A standby has stopped it, so its drop-in file remembers that it was in use.
@@ -182,10 +210,16 @@ impl Search<'_> {
 
 impl Members {
     /// Finds them from the `named` units. `own` is the unit with the name of the service, which need not exist.
+    /// `data` has the paths of its data.
     ///
     /// # Errors
     /// If systemd does not answer, or a socket cannot fail over.
-    pub fn find(host: &Host<'_>, own: &str, named: &[String]) -> Result<Self, CliError> {
+    pub fn find(
+        host: &Host<'_>,
+        own: &str,
+        named: &[String],
+        data: &[PathBuf],
+    ) -> Result<Self, CliError> {
         let mut search = Search { host, own, around: units_around("self"), found: BTreeMap::new() };
         for unit in Definition::read_all(host, named)? {
             search.found.insert(unit.id().to_owned(), (Role::Named, unit));
@@ -196,7 +230,8 @@ impl Members {
         for socket in search.read(sockets.into_iter())? {
             search.found.insert(socket.id().to_owned(), (Role::Part, socket));
         }
-        let mut members = Self::default();
+        let neighbours = search.pull_in(data)?.iter().map(|it| it.id().to_owned()).collect();
+        let mut members = Self { neighbours, ..Self::default() };
         for needed in search.read(search.related(&NEEDS))? {
             members.requires.extend(other_service(host, &needed, own));
         }
@@ -246,8 +281,8 @@ impl Members {
 
     /// A time by which systemd has stopped them, even one after the other.
     pub(super) fn stop_timeout(&self) -> Duration {
-        let each =
-            self.all.iter().filter(|it| it.is_watched()).map(|it| it.definition.stop_timeout());
+        let running = self.all.iter().filter(|it| it.is_watched() || it.role == Role::PulledIn);
+        let each = running.map(|it| it.definition.stop_timeout());
         each.reduce(Duration::saturating_add).unwrap_or(STOP_TIMEOUT * 2)
     }
 
@@ -278,8 +313,8 @@ impl Members {
     }
 }
 
-/// The properties with the units that a unit cannot do without.
-const NEEDS: [&str; 3] = ["Requires", "BindsTo", "Requisite"];
+/// The properties with the units that a unit expects on its own host.
+const NEEDS: [&str; 4] = ["Requires", "BindsTo", "Requisite", "Wants"];
 /// The properties with the units that systemd stops with a unit, apart from its parts.
 const STOPS_WITH: [&str; 3] = ["RequiredBy", "BoundBy", "RequisiteOf"];
 
@@ -320,7 +355,16 @@ mod tests {
         proxy.service RequiredBy=web.service
         app.service DropInPaths=/run/app/pickbox-own.conf
         door.socket Triggers=db@a.service ActiveState=active
-        shut.socket Triggers=db@a.service";
+        shut.socket Triggers=db@a.service
+        shop.service Wants=queue.service,cache.service,shared.service,unlock.service,report.service,app.service \
+            Requires=index.service DropInPaths=/run/shop/pickbox-own.conf
+        queue.service WorkingDirectory=/var/lib/shop WantedBy=shop.service Wants=mailer.service
+        mailer.service Environment=SPOOL=/var/lib/shop/mail WantedBy=queue.service
+        index.service ReadWritePaths=/var/lib/shop RequiredBy=shop.service
+        cache.service WorkingDirectory=/var/lib/shopping WantedBy=shop.service
+        shared.service WorkingDirectory=/var/lib/shop WantedBy=shop.service,multi-user.target
+        unlock.service WorkingDirectory=/var/lib/shop Type=oneshot RemainAfterExit=yes
+        report.service WorkingDirectory=/var/lib/shop TriggeredBy=report.timer";
 
     fn systemctl(words: &[&str]) -> String {
         if words.contains(&"list-unit-files") {
@@ -337,14 +381,41 @@ mod tests {
         units.map(show).collect::<Vec<_>>().join("\n")
     }
 
-    #[test]
-    fn a_service_has_its_parts_and_triggers_but_no_dependent_and_no_other_service() {
+    /// The members of a service, on a host that has the services `app` and `shop`.
+    fn members_of(own: &str) -> Members {
         let root = tempfile::tempdir().unwrap();
         let programs = |_: &str, words: &[&str]| Ok(systemctl(words));
         let host = Host::in_directory(root.path(), &programs);
         let text = gate::drop_in_text("app.service", &[]);
         host.write_file(Path::new("/run/app/pickbox-own.conf"), &text).unwrap();
-        let members = Members::find(&host, "db.service", &["db.service".to_owned()]).unwrap();
+        let text = gate::drop_in_text("shop.service", &[]);
+        host.write_file(Path::new("/run/shop/pickbox-own.conf"), &text).unwrap();
+        host.write_file(&gate::boot_drop_in("shop.service"), &text).unwrap();
+        Members::find(&host, own, &[own.to_owned()], &["/var/lib/shop".into()]).unwrap()
+    }
+
+    #[test]
+    fn a_started_unit_is_a_member_if_it_runs_only_for_the_service_and_uses_the_data() {
+        let members = members_of("shop.service");
+        let pulled_in = members.units(|it| it.role == Role::PulledIn);
+        assert_eq!(pulled_in, ["index.service", "mailer.service", "queue.service"]);
+        assert_eq!(members.stop_order().len(), 4);
+        assert_eq!(members.units(|it| it.is_watched() || it.is_used), ["shop.service"]);
+        assert_eq!(
+            Vec::from_iter(members.neighbours).join(" "),
+            "app.service cache.service report.service shared.service unlock.service"
+        );
+    }
+
+    #[test]
+    fn a_service_that_wants_another_one_depends_on_it() {
+        assert_eq!(Vec::from_iter(members_of("shop.service").requires), ["app"]);
+        assert_eq!(Vec::from_iter(members_of("app.service").required_by), ["shop"]);
+    }
+
+    #[test]
+    fn a_service_has_its_parts_and_triggers_but_no_dependent_and_no_other_service() {
+        let members = members_of("db.service");
         let found: Vec<_> = members.all.iter().map(|it| (&*it.unit, it.role, it.is_used)).collect();
         let expected = [
             ("db@a.service", Role::Part, true),

@@ -29,6 +29,8 @@ pub(crate) struct Roster {
     pub(crate) containers: Vec<ProcessId>,
     /// The active units that systemd stops with it, and that are to run on a standby too.
     pub(super) companions: Vec<String>,
+    /// The latest unit or container that has crashed or ended by itself, as a sentence.
+    pub(super) failure: Option<String>,
 }
 
 impl Roster {

@@ -44,6 +44,8 @@ pub struct UnitRunner {
     /// The unit with the name of the service.
     pub(super) own: String,
     pub(super) named: Vec<String>,
+    /// The paths of the data.
+    pub(super) data: Vec<PathBuf>,
     /// The sockets and paths to start. A standby has stopped them, so the runner could not tell.
     pub(super) triggers: Vec<String>,
     pub(super) containers: Vec<String>,
@@ -76,7 +78,7 @@ impl UnitRunner {
         // Each `systemctl` inherits the mask, so the signals for the group do not end it.
         let signals = SignalInbox::open().and_then(|it| SignalInbox::block().map(|()| it));
         let mut signals = signals.map_err(CliError::local("Cannot receive signals"))?;
-        let members = Members::find(&host, &self.own, &self.named)?;
+        let members = Members::find(&host, &self.own, &self.named, &self.data)?;
         let mut units: Vec<_> = self.triggers.iter().map(String::as_str).collect();
         units.extend(members.units(|it| it.is_used && it.role != Role::Trigger));
         let mut start = None;
@@ -117,7 +119,7 @@ impl UnitRunner {
             }
             let now = Some(stamps());
             if now != known
-                && let Ok(members) = Members::find(host, &self.own, &self.named)
+                && let Ok(members) = Members::find(host, &self.own, &self.named, &self.data)
             {
                 watch.set_members(members);
                 known = now;
@@ -129,6 +131,7 @@ impl UnitRunner {
             };
             let last = watch.states.clone();
             let Ok(end) = watch.look(started) else { continue };
+            watch.note_failure(end.as_ref());
             if last.iter().zip(&watch.states).any(|(old, new)| old.followers() != new.followers()) {
                 known = None;
             }

@@ -160,7 +160,7 @@ impl<'a> Watch<'a> {
                 );
                 (why, course.failure.unwrap_or(1))
             } else if let Some(code) = started.and_then(|it| course.end(duty, state, it)) {
-                (format!("has ended. `systemctl status {unit}` shows why"), code)
+                (end_words(self.host, member, state), code)
             } else if let Some(has_process) =
                 empty.get(unit).map(|it| !it).filter(|_| may_lose_daemon)
                 && course.has_lost_daemon(manner, has_process, now)
@@ -190,6 +190,16 @@ impl<'a> Watch<'a> {
         self.roster.containers = self.containers.first_processes();
         (self.states, self.read_at) = (states, now);
         Ok(end.filter(|_| !self.is_in_maintenance))
+    }
+
+    /// Puts the cause of the `end` into the roster, or else the unit that has crashed recently.
+    pub(super) fn note_failure(&mut self, end: Option<&End>) {
+        let restarts =
+            self.courses.iter().filter_map(|(unit, it)| Some((it.last_restart()?, unit)));
+        let crash = restarts
+            .max()
+            .map(|(_, unit)| format!("{unit} has crashed. `journalctl -u {unit}` shows why"));
+        self.roster.failure = end.map(|it| it.why.clone()).or(crash);
     }
 
     fn is_reloading(&self, states: &[UnitState]) -> bool {
@@ -278,5 +288,21 @@ impl<'a> Watch<'a> {
             }
         }
         Ok(())
+    }
+}
+
+/// Why a unit is down, in words that follow its name.
+fn end_words(host: &Host<'_>, member: &Member, state: &UnitState) -> String {
+    let unit = &member.unit;
+    if state.failure().is_some() {
+        return format!("has failed. `journalctl -u {unit}` shows why");
+    }
+    let required = [member.definition.list("Requires"), member.definition.list("BindsTo")].concat();
+    let required = host.units(&required, "ActiveState").unwrap_or_default();
+    match required.iter().find(|it| it.get("ActiveState") == "failed").map(|it| it.get("Id")) {
+        Some(other) => {
+            format!("requires {other}, which has failed. `journalctl -u {other}` shows why")
+        }
+        None => format!("has ended. `systemctl status {unit}` shows why"),
     }
 }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::{AttributeReports, Maintenance, ServiceRecord, SettingsReports, TurnPhase};
+use super::{AttributeReports, Maintenance, ServiceRecord, SettingsReports, Turn, TurnPhase};
 use crate::files::Index;
 
 /// The longest text of a notice.
@@ -101,7 +101,7 @@ impl Ailment {
     }
 }
 
-/// What level 11 has added to a [`Turn`](super::Turn).
+/// What level 11 has added to a [`Turn`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TurnDetails {
@@ -150,6 +150,12 @@ impl ServiceDetails {
     #[must_use]
     pub fn ailment(&self) -> Option<(&str, &Ailment)> {
         self.conditions.iter().find_map(|(node, it)| Some((node.as_str(), it.ailment.as_ref()?)))
+    }
+
+    /// Why the service could not do its job when a turn ended, if its host has said so.
+    #[must_use]
+    pub fn last_ailment(&self, turn: &Turn) -> Option<&str> {
+        self.turns.iter().find(|it| it.token == turn.token)?.ailment.as_deref()
     }
 
     /// Why the supervisor of a node refuses to stand by, if it has said so.

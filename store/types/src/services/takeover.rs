@@ -1,6 +1,6 @@
 //! Finds the moves of a service that nobody has ordered.
 
-use super::{ListedService, Turn, TurnDetails, TurnEnd, TurnPhase};
+use super::{ListedService, Turn, TurnEnd, TurnPhase};
 use crate::cuts::CutMode;
 
 /// A service has started on another host, without an order or without its last changes.
@@ -39,7 +39,7 @@ impl ListedService {
                 continue;
             }
             if let Some(from) = former.filter(|it| it.node != turn.node) {
-                let ailment = self.turn_details(from).and_then(|it| it.ailment.clone());
+                let ailment = self.details.last_ailment(from).map(str::to_owned);
                 let is_ordered = match from.end {
                     Some(TurnEnd::Released) if is_silent => true,
                     Some(TurnEnd::Moved | TurnEnd::Terminated | TurnEnd::Released) => from.is_sent,
@@ -57,10 +57,6 @@ impl ListedService {
         all
     }
 
-    fn turn_details(&self, turn: &Turn) -> Option<&TurnDetails> {
-        self.details.turns.iter().find(|it| it.token == turn.token)
-    }
-
     /// A turn without a cut leaves the last one of an earlier turn.
     fn last_cut_ms(&self, turn: &Turn) -> Option<u64> {
         let until_then = self.details.turns.iter().filter(|it| it.token <= turn.token);
@@ -72,7 +68,7 @@ impl ListedService {
 mod tests {
     use super::*;
     use crate::files::Index;
-    use crate::services::ServiceRecord;
+    use crate::services::{ServiceRecord, TurnDetails};
 
     fn service(turns: &[(&str, TurnEnd, bool)]) -> ListedService {
         let turn = |(&(node, end, is_sent), token): (&(&str, TurnEnd, bool), u64)| Turn {

@@ -10,6 +10,7 @@ mod request;
 pub(super) mod saved;
 mod steps;
 pub(super) mod surroundings;
+mod trial;
 mod unit_check;
 
 use std::os::unix::fs::MetadataExt;

@@ -8,9 +8,9 @@ use pickbox_store::agreed::level::Level;
 use pickbox_store::services::{ServiceAction, ServiceOrder};
 use pickbox_supervisor::addresses::{AddressClaim, link_trouble};
 use pickbox_supervisor::flags::needs_upgrade;
-use pickbox_supervisor::{Member, run_check};
+use pickbox_supervisor::{Member, Trial};
 
-use super::{Addition, PATIENCE, Role};
+use super::{Addition, PATIENCE, Role, trial};
 use crate::service::control::after;
 use crate::service::local::settings::{self, Reach};
 
@@ -48,6 +48,17 @@ impl Addition {
                 "This host cannot run {name} now, because {why}."
             )));
         }
+        let units = &self.note.units;
+        if !placed.is_empty()
+            && let Some(why) = trial::failure(&self.host, units, &Trial::Address)
+        {
+            return Err(CliError::Cluster(format!(
+                "{} could not set an address on this host: {}. It needs root, with the capabilities CAP_NET_ADMIN and \
+                 CAP_NET_RAW for the host's network. Give it those, or leave out --address.",
+                units.supervisor(),
+                why.trim_end_matches('.')
+            )));
+        }
         let mut plan: Vec<_> =
             placed.iter().map(|it| format!("put {it} while {name} runs on this host")).collect();
         let Some(check) = reach.check else { return Ok(plan) };
@@ -56,13 +67,18 @@ impl Addition {
         let is_new = Reach::of(&settings::read(name)).check.as_ref() != Some(&check);
         let needs_address = !placed.is_empty()
             && reach.addresses.iter().any(|it| check.contains(&it.ip.to_string()));
-        if is_new && !needs_address && self.has_its_data() && self.runs_here()? {
-            run_check(&check).map_err(|failure| {
-                CliError::Cluster(format!(
-                    "{name} runs on this host, but its check {}. Pass a command that succeeds while it answers.",
-                    failure.words().trim_end_matches('.')
-                ))
-            })?;
+        if is_new
+            && !needs_address
+            && self.has_its_data()
+            && self.runs_here()?
+            && let Some(why) = trial::failure(&self.host, units, &Trial::Check(check))
+        {
+            return Err(CliError::Cluster(format!(
+                "{name} runs on this host, but its check {}. Pass a command that succeeds while it answers. It runs \
+                 as in {}, without the variables and the directory of your shell.",
+                why.trim_end_matches('.'),
+                units.supervisor()
+            )));
         }
         Ok(plan)
     }

@@ -6,13 +6,9 @@ use std::path::PathBuf;
 use pickbox_host::Host;
 use pickbox_store::folder::processes;
 use pickbox_supervisor::engines::Container;
-use pickbox_supervisor::{Member, Members, Role};
+use pickbox_supervisor::{Member, Members, Role, units_naming};
 
 use crate::service::local::note::Note;
-
-/// The properties in which a unit can name a path that it uses.
-const PATHS: &str = "ExecStart,ExecStartPre,WorkingDirectory,Environment,ReadWritePaths,ReadOnlyPaths,BindPaths,\
-                     BindReadOnlyPaths,RequiresMountsFor";
 
 pub(in crate::service) fn listed(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let names: Vec<_> = names.into_iter().map(|it| it.as_ref().to_owned()).collect();
@@ -38,6 +34,11 @@ pub(super) fn plan(host: &Host<'_>, note: &Note, members: &Members) -> Vec<Strin
     let with_role = |role: Role| {
         members.units(|it: &Member| it.role == role).into_iter().map(Into::into).collect()
     };
+    add(with_role(Role::PulledIn), &|units| {
+        format!(
+            "run {units} only where {name} runs, which starts it for its data. To move {name} if that ends, pass --unit"
+        )
+    });
     add(with_role(Role::Job), &|jobs| {
         format!("run {jobs} only where {name} runs, as a part of it")
     });
@@ -50,7 +51,7 @@ pub(super) fn plan(host: &Host<'_>, note: &Note, members: &Members) -> Vec<Strin
     add(note.layout.parts.settings.iter().cloned().collect(), &|paths| {
         format!("let no host stand by that lacks {paths}, and report a host that differs there")
     });
-    let data = [note.data(), vec![note.place()]].concat();
+    let data = note.layout.paths(&note.place());
     add(other_units(host, members, &data), &|units| {
         format!(
             "leave {units} running on any host: it uses the data, but is no part of {name} unless you pass --unit"
@@ -73,25 +74,14 @@ fn other_units(host: &Host<'_>, members: &Members, data: &[PathBuf]) -> Vec<Stri
     let users = processes::all()
         .filter(|it| it.pid != std::process::id() && data.iter().any(|data| it.uses(data)));
     let mut found: BTreeSet<_> = users.filter_map(processes::Process::unit).collect();
-    for unit in host.units(&["*.service"], PATHS).unwrap_or_default() {
-        if data.iter().any(|it| names_path(&unit.0, &it.to_string_lossy())) {
-            found.insert(unit.get("Id").to_owned());
-        }
-    }
+    // The pattern finds only loaded units, and those that a stopped service would start are not.
+    let units: Vec<_> =
+        members.neighbours.iter().map(String::as_str).chain(["*.service"]).collect();
+    found.extend(units_naming(host, &units, data).unwrap_or_default());
     found.retain(|unit| {
         !unit.starts_with("pickbox") && members.all.iter().all(|it| it.unit != *unit)
     });
     found.into_iter().collect()
-}
-
-/// Whether a text has this path, or one below it.
-fn names_path(text: &str, path: &str) -> bool {
-    let continues = |it: char| it.is_alphanumeric() || "-_.".contains(it);
-    text.match_indices(path).any(|(at, _)| {
-        let (before, after) =
-            (text.get(..at).unwrap_or_default(), text.get(at + path.len()..).unwrap_or_default());
-        !before.ends_with(char::is_alphanumeric) && !after.starts_with(continues)
-    })
 }
 
 /// The warnings about other services of Pickbox that depend on this one, or that it depends on.
@@ -100,22 +90,10 @@ pub(super) fn separate_services(name: &str, members: &Members) -> Vec<String> {
     let pairs = needed.chain(members.required_by.iter().map(|other| (other.as_str(), name)));
     let warning = |(user, server)| {
         format!(
-            "{user} requires {server}, but they are separate services, and can end up on different hosts. Unless \
+            "{user} requires or wants {server}, but they are separate services, and can end up on different hosts. Unless \
              {user} reaches {server} over the network, remove {server}, and add its unit and its data to {user} with \
              --unit and --data."
         )
     };
     pairs.map(warning).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_path_is_named_only_as_a_whole() {
-        let names = |text| names_path(text, "/var/lib/db");
-        assert!(names("argv[]=tar c /var/lib/db/a ;") && names("BindPaths=-/var/lib/db:/mnt"));
-        assert!(!names("/var/lib/dbus /opt/var/lib/db /var/lib/db.old"));
-    }
 }

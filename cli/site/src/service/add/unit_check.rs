@@ -30,7 +30,7 @@ impl CheckedUnits {
         awaited: &[PathBuf],
     ) -> Result<Self, CliError> {
         let named = layout.units(own);
-        let members = Members::find(host, own, &named)?;
+        let members = Members::find(host, own, &named, awaited)?;
         let runs =
             members.all.iter().any(Member::keeps_running) || !layout.parts.containers.is_empty();
         let mut checked = Self::default();

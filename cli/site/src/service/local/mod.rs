@@ -6,6 +6,7 @@ pub(super) mod mounts;
 pub(super) mod node;
 pub(super) mod note;
 mod own_options;
+mod script_word;
 pub(super) mod settings;
 pub(super) mod survey;
 pub(super) mod unit_files;

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use pickbox_host::Host;
 use pickbox_host::exit::CliError;
-use pickbox_raft::terminal::shell_word;
 use pickbox_store::name::RelPath;
 use pickbox_supervisor::addresses::ServiceAddress;
 
 use super::environment_file::{decoded, encoded, value, with_continued_comments, with_value};
 use super::node::LocalNode;
 use super::own_options::OwnOptions;
+use super::script_word::script_word;
 
 pub(super) const DIRECTORY: &str = "/etc/pickbox/own";
 /// From this version of systemd on, a comment ends with its line even after a backslash.
@@ -46,7 +46,7 @@ impl Reach {
     pub(crate) fn flags(&self) -> String {
         let addresses = self.addresses.iter().map(|it| format!(" --address {it}"));
         addresses
-            .chain(self.check.iter().map(|it| format!(" --check {}", shell_word(it))))
+            .chain(self.check.iter().map(|it| format!(" --check {}", script_word(it))))
             .collect()
     }
 }

@@ -124,7 +124,8 @@ impl Note {
     /// Its units as they are now.
     pub(crate) fn members(&self, host: &Host<'_>) -> Result<Members, CliError> {
         let own = self.units.service();
-        let mut members = Members::find(host, &own, &self.layout.units(&own))?;
+        let data = self.layout.paths(&self.place());
+        let mut members = Members::find(host, &own, &self.layout.units(&own), &data)?;
         for member in &mut members.all {
             member.is_used |= self.units.sockets.contains(&member.unit);
         }
