@@ -40,6 +40,7 @@ mod encoding;
 pub mod engine;
 pub mod index;
 pub mod locate;
+pub mod lost_turns;
 pub mod patches;
 pub mod placed;
 mod redb_file;
@@ -58,6 +59,6 @@ pub use pickbox_types::{
     snapshots, status, thinning, time, transfers, why, writers, xattr, zones,
 };
 pub use pickbox_types::{
-    alarm, alert_board, brake, forget, hook_roster, hook_status, mirror_contact, mirror_status,
-    mirrors, problem_kind, service_lag, turnover,
+    alarm, alert_board, brake, forget, hook_roster, hook_status, json_path, mirror_contact,
+    mirror_status, mirrors, problem_kind, service_lag, turnover,
 };

@@ -53,6 +53,7 @@ RULE SET key=value pattern  set a rule for all nodes: RULE SET conflicts=hidden 
 RULE UNSET key|all pattern  remove rules
 SERVICE LIST [local]      list the services as JSON
 SERVICE CHANGE {json}     start, stop or move a service: {\"directory\":\"wiki\",\"action\":\"stop\"}
+SERVICE LOST {json}       list or discard the writes that a takeover has left on this node
 SERVICE PAUSE {json}      for `pickbox own`: ask when to pause a service for a cut
 PAUSE [all] [why]         stop replication on this node, or on all, until RESUME; the folders stay usable
 RESUME [all]              resume replication
@@ -157,6 +158,7 @@ fn render_reply(reply: &Reply, form: Form) -> Result<String, Refusal> {
         (Reply::Holds(list), _) => json(list).map(|text| format!("{text}\n")),
         (Reply::Paths(page), _) => json(page).map(|text| format!("OK {text}\n")),
         (Reply::PauseService(answer), _) => json(answer).map(|text| format!("OK {text}\n")),
+        (Reply::Lost(report), _) => json(report).map(|text| format!("OK {text}\n")),
         (Reply::Services(list), _) => json(list).map(|text| format!("OK {text}\n")),
         (Reply::Rules(list), Form::Text) => Ok(rules::list_text(list)),
         (Reply::Rules(list), _) => json(list).map(|text| format!("OK {text}\n")),

@@ -96,6 +96,7 @@ impl AdminCommand {
             Self::Ask(Request::IgnoredFiles(_), _) => "IGNORED",
             Self::Ask(Request::Services(_), _) => "SERVICE LIST",
             Self::Ask(Request::ChangeService(_), _) => "SERVICE CHANGE",
+            Self::Ask(Request::Lost(_), _) => "SERVICE LOST",
             Self::Ask(Request::PauseService(_), _) => "SERVICE PAUSE",
             Self::Ask(Request::Rules(_), _) => "RULE LIST",
             Self::Ask(Request::ChangeRules(RuleChange::Set(..)), _) => "RULE SET",

@@ -78,6 +78,9 @@ pub fn of(request: Request) -> Option<EngineRequest> {
         Request::Services(_) => {
             (Query::Services, read!(Answer::Services(all) => Reply::Services(all), else refusal))
         }
+        Request::Lost(lost) => {
+            (Query::Lost(lost), read!(Answer::Lost(it) => Reply::Lost(it), else refusal))
+        }
         Request::PauseService(message) => (Query::PauseService(message), Box::new(pause_answer)),
         Request::Rules(_) => (Query::Rules, Box::new(rule_list)),
         Request::Resolve { path, take, seen } => resolution(path, take, seen),

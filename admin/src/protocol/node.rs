@@ -16,7 +16,7 @@ use pickbox_types::name::RelPath;
 use pickbox_types::requests::{ConflictKey, HoldChoice};
 use pickbox_types::rules::RuleChange;
 use pickbox_types::scrub::ScrubKind;
-use pickbox_types::services::{ListedService, ServiceChange};
+use pickbox_types::services::{ListedService, LostReport, LostRequest, ServiceChange};
 use pickbox_types::why::{RuleLine, WhyReport};
 use serde::{Deserialize, Serialize};
 
@@ -134,6 +134,8 @@ pub enum Request {
     Services(Freshness),
     /// Changes a service.
     ChangeService(ServiceChange),
+    /// Lists or discards the writes of a service that a takeover has left on this node.
+    Lost(LostRequest),
     /// The next step of a supervisor that pauses its service for cuts.
     PauseService(PauseReport),
     /// Forget the old versions of a path.
@@ -253,6 +255,7 @@ impl Request {
             | Self::ChangeService(_)
             | Self::PauseService(_)
             | Self::Forget(_, ForgetMode::Remove)
+            | Self::Lost(_)
             | Self::SetHook(_)
             | Self::ClearHook(_)
             | Self::ForgetHook(_)
@@ -345,6 +348,8 @@ pub enum Reply {
     Forgotten(Box<ForgetReport>),
     /// To [`Request::Services`].
     Services(Vec<ListedService>),
+    /// To [`Request::Lost`].
+    Lost(LostReport),
     /// To [`Request::Alerts`].
     Alerts(AlertBoard),
     /// To [`Request::PauseService`].

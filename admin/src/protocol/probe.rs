@@ -161,13 +161,13 @@ fn say(request: &Request, form: Form) -> String {
             let option = if *mode == ForgetMode::DryRun { "+dry-run " } else { "" };
             format!("FORGET {option}{}", say_path(path).replacen('+', "\\x2b", 1))
         }
-        Request::Held if form == Form::Json => "HELD json".into(),
-        Request::Held => "HELD".into(),
+        Request::Held => if form == Form::Json { "HELD json" } else { "HELD" }.into(),
         Request::HeldFiles(id, skip) => format!("HELD FILES {id} {skip}"),
         Request::IgnoredFiles(skip) => format!("IGNORED {skip}"),
         Request::Rules(freshness) => say_rule_list(*freshness, form),
         Request::Services(freshness) => crate::protocol::services::list_line(*freshness).into(),
         Request::ChangeService(change) => crate::protocol::services::line(change),
+        Request::Lost(lost) => crate::protocol::services::lost_line(lost),
         Request::PauseService(message) => crate::protocol::services::pause_line(message),
         Request::ChangeRules(change) => crate::protocol::rules::line(change),
         Request::Decide(verdict, HoldChoice::All) => format!("{} all", verdict.word()),

@@ -7,8 +7,8 @@ use pickbox_types::cuts::open::PauseReport;
 use pickbox_types::requests::Freshness;
 use pickbox_types::services::Notice;
 use pickbox_types::services::{
-    Ailment, MAINTENANCE_MAX, MaintenanceStep, SERVICE_NAME_BYTES_MAX, SERVICES_MAX, ServiceAction,
-    ServiceChange, ServiceRefusal, is_service_name,
+    Ailment, LostRequest, MAINTENANCE_MAX, MaintenanceStep, SERVICE_NAME_BYTES_MAX, SERVICES_MAX,
+    ServiceAction, ServiceChange, ServiceRefusal, is_service_name,
 };
 
 use crate::protocol::arguments::split_word;
@@ -28,10 +28,15 @@ pub(super) fn parse(text: &[u8]) -> Result<Request, Refusal> {
         b"LIST" if rest.is_empty() => Ok(Request::Services(Freshness::Fresh)),
         b"LIST" if rest.eq_ignore_ascii_case(b"local") => Ok(Request::Services(Freshness::Local)),
         b"CHANGE" => parse_change(rest).map(Request::ChangeService),
+        b"LOST" => serde_json::from_slice(rest)
+            .map(Request::Lost)
+            .map_err(|error| bad(format!("the request about lost writes is invalid: {error}"))),
         b"PAUSE" => serde_json::from_slice(rest)
             .map(Request::PauseService)
             .map_err(|error| bad(format!("the message about the pause is invalid: {error}"))),
-        _ => Err(bad("usage: SERVICE LIST [local], SERVICE CHANGE {json} or SERVICE PAUSE {json}")),
+        _ => Err(bad(
+            "usage: SERVICE LIST [local], SERVICE CHANGE {json}, SERVICE LOST {json} or SERVICE PAUSE {json}",
+        )),
     }
 }
 
@@ -96,6 +101,12 @@ pub fn list_line(freshness: Freshness) -> &'static str {
 pub fn line(change: &ServiceChange) -> String {
     // Encoding plain values does not fail.
     format!("SERVICE CHANGE {}", serde_json::to_string(change).unwrap_or_default())
+}
+
+/// The request line about the writes that a takeover has left on a node.
+#[must_use]
+pub fn lost_line(request: &LostRequest) -> String {
+    format!("SERVICE LOST {}", serde_json::to_string(request).unwrap_or_default())
 }
 
 /// The request line for a step of a pause.

@@ -151,7 +151,7 @@ pub fn takeover_words(
     } else {
         format!(
             "{present} has {survived}, and lacks any later writes. {former} sets those aside when it is back, in \
-             discarded/writer in its work directory; `pickbox status` then shows the path."
+             discarded/writer in its work directory; `pickbox status` then shows how to get them."
         )
     };
     let event = format!(

@@ -62,6 +62,7 @@ impl Request {
             | Self::SetHook(_)
             | Self::ClearHook(_)
             | Self::ForgetHook(_)
+            | Self::Lost(_)
             | Self::AlertSent(_)
             | Self::Mirror(_)
             | Self::Decide(..) => Need::Trust,
@@ -257,6 +258,7 @@ mod tests {
         ("REJECT all", "omt-----"),
         ("SERVICE LIST", "omtr----"),
         (r#"SERVICE CHANGE {"directory":"a","action":"stop"}"#, "omt-----"),
+        (r#"SERVICE LOST {"directory":"a","action":"discard"}"#, "omt-----"),
         (r#"SERVICE PAUSE {"directory":"a","token":7,"step":"unable"}"#, "omt-----"),
         ("RULE LIST", "omtr----"),
         ("RULE SET open=skip a", "omt-----"),

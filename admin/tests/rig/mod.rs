@@ -74,6 +74,7 @@ impl Node for FakeNode {
             | Request::ForgetHook(_)
             | Request::AlertSent(_)
             | Request::PauseService(_)
+            | Request::Lost(_)
             | Request::Mirror(_) => {
                 ticket.answer(Ok(Reply::Committed { index: 5 }));
             }

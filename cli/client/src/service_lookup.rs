@@ -34,6 +34,14 @@ pub struct LocatedService {
     part: ServicePart,
 }
 
+impl LocatedService {
+    /// What the word is to the service.
+    #[must_use]
+    pub fn part(&self) -> ServicePart {
+        self.part
+    }
+}
+
 impl Session {
     /// The services of the folder.
     ///

@@ -58,6 +58,11 @@ impl KnownService {
         self.mounts.iter().map(|(_, path)| path).filter(|it| **it != self.record.directory)
     }
 
+    /// The mount point of each `--data`, with its directory in the folder.
+    pub fn data_mounts(&self) -> impl Iterator<Item = &(PathBuf, RelPath)> {
+        self.mounts.iter()
+    }
+
     /// What a path is to it; `None` if the path is outside.
     #[must_use]
     pub fn part(&self, path: &RelPath) -> Option<ServicePart> {

@@ -102,6 +102,7 @@ const EXAMPLES: &[&str] = &[
     "pickbox service start notes",
     "pickbox service maintain notes --for 30m",
     "pickbox service maintain notes --end",
+    "pickbox service restore notes --at @before-import --yes",
     "pickbox service remove notes",
     "pickbox service withdraw --dry-run",
     "pickbox own /srv/shared/notes -- /usr/local/bin/notes",

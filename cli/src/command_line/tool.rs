@@ -149,7 +149,7 @@ fn dispatch(
         ToolCommand::Flush(it) => flush::flush(&it, shared),
         ToolCommand::Wait(it) => wait::wait(&it, shared),
         ToolCommand::Why(it) => why::why(&it, shared),
-        ToolCommand::Service(it) => service::run(&it, shared),
+        ToolCommand::Service(it) => service::run(&it, shared, restore::restore_service),
         ToolCommand::Member(it) => member::run(&it, shared),
         ToolCommand::Mirrors(it) => mirrors::run(&it, shared),
         ToolCommand::Rule(it) => rule::run(&it, shared),

@@ -2,6 +2,7 @@
 
 mod older;
 mod selection;
+mod service;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
@@ -21,6 +22,7 @@ use pickbox_trees::restore::{LaterItems, Restore};
 use pickbox_trees::{Plan, put_back};
 
 use self::older::Wanted;
+pub(crate) use self::service::restore_service;
 use crate::shared::holds::pins::ServicePin;
 use crate::shared::revert::hindrances::{self, Concern, Unsent};
 use crate::shared::revert::job::{JobRequest, JobRun};
@@ -188,6 +190,7 @@ fn carry_out(
             shortfalls,
             may_keep_later: arguments.keep_later || at.is_none(),
             is_dry_run: arguments.dry_run,
+            service: None,
         },
     )
 }
@@ -335,13 +338,14 @@ fn meant<'a>(word: &'a str, at: Option<&str>) -> Result<(&'a str, Option<At>), C
         }
         (Some((name, index)), None) => Ok((name, Some(At::Index(Index::new(index))))),
         (None, None) => Ok((word, None)),
-        (None, Some(text)) => {
-            let AtArgument(at) = text.parse().map_err(|why| {
-                CliError::Usage(format!("Invalid value '{text}' for --at: {why}."))
-            })?;
-            Ok((word, Some(at)))
-        }
+        (None, Some(text)) => Ok((word, Some(moment(text)?))),
     }
+}
+
+/// Parses the value of `--at`.
+fn moment(text: &str) -> Result<At, CliError> {
+    let invalid = |why| CliError::Usage(format!("Invalid value '{text}' for --at: {why}."));
+    text.parse().map(|AtArgument(at)| at).map_err(invalid)
 }
 
 fn not_found(text: String) -> CliError {

@@ -120,6 +120,7 @@ pub(crate) fn undo(arguments: &UndoArguments, shared: &SharedFlags) -> Result<Ex
         later_command: if has_end { words.join(" ") } else { until_then },
         shortfalls: repository_offers(&session, &job, &plan),
         may_keep_later: true,
+        service: None,
         is_dry_run: arguments.dry_run,
     };
     job.finish(&mut node, plan, request)

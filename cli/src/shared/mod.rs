@@ -8,6 +8,7 @@ pub(crate) mod history;
 pub(crate) mod holds;
 pub(crate) mod local_files;
 pub(crate) mod locked_command;
+pub(crate) mod lost_writes;
 pub(crate) mod path_reports;
 pub(crate) mod pause_state;
 pub(crate) mod request_word;

@@ -41,6 +41,8 @@ mod lag_adapter;
 mod lifecycle;
 mod local_attributes;
 mod local_attributes_adapter;
+mod lost_turns;
+mod lost_turns_adapter;
 mod mount_adapter;
 mod mounts;
 mod order;

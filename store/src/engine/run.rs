@@ -426,6 +426,7 @@ impl Engine {
         self.outbound_tick()?;
         self.clients_tick()?;
         self.last_changes_tick()?;
+        self.lost_turns_tick();
         self.service_attributes_tick()?;
         self.scrub_tick()?;
         self.forgetting_tick()?;

@@ -20,6 +20,7 @@ use crate::engine::keeping::Keeping;
 use crate::engine::lag::Lags;
 use crate::engine::lifecycle::{Lifecycle, StartPhase};
 use crate::engine::local_attributes_adapter::ServiceAttributes;
+use crate::engine::lost_turns::LostTurns;
 use crate::engine::mounts::Mounts;
 use crate::engine::order::Order;
 use crate::engine::outbound::{Contents, Outbound};
@@ -63,6 +64,7 @@ pub struct Engine {
     pub(super) writers: Writers,
     pub(super) lags: Lags,
     pub(super) service_attributes: ServiceAttributes,
+    pub(super) lost_turns: LostTurns,
     pub(super) cuts: Cuts,
     pub(super) mounts: Mounts,
     pub(super) bell: Bell,

@@ -23,7 +23,7 @@ pub use crate::past::Availability;
 use crate::record::{Body, FileId};
 use crate::rules::{Rule, RuleChange, RuleRefusal};
 use crate::scrub::ScrubKind;
-use crate::services::{ListedService, ServiceChange, ServiceRefusal};
+use crate::services::{ListedService, LostReport, LostRequest, ServiceChange, ServiceRefusal};
 use crate::status::{HoldLine, StoreStatus};
 use crate::time::Time;
 use crate::why::WhyReport;
@@ -166,6 +166,8 @@ pub enum Query {
     ChangeService(ServiceChange),
     /// The next step of a supervisor that pauses its service for cuts.
     PauseService(PauseReport),
+    /// Lists or discards the writes of a service that a takeover has left on this node.
+    Lost(LostRequest),
     /// Forget the old versions of all that was ever at a path or below it.
     Forget(RelPath, ForgetMode),
     /// Keep the latest report of a hook.
@@ -299,6 +301,8 @@ pub enum Answer {
     Fenced(crate::writers::Fence),
     /// To [`Query::Services`].
     Services(Vec<ListedService>),
+    /// To [`Query::Lost`].
+    Lost(LostReport),
     /// To [`Query::Alerts`]. `None`, also to a change: the cluster has no board, or needs none.
     Alerts(Option<AlertBoard>),
     /// To [`Query::ChangeService`]: nothing was changed.

@@ -5,6 +5,7 @@
 
 mod attributes;
 mod change;
+mod lost;
 mod maintenance;
 mod parts;
 mod readers;
@@ -29,6 +30,7 @@ pub use self::attributes::{
     ATTRIBUTE_NAMES_MAX, AttributeFinding, AttributeReport, AttributeReports, accepting_command,
 };
 pub use self::change::{ServiceAction, ServiceChange, ServiceRefusal, TurnReport};
+pub use self::lost::{LostAction, LostReport, LostRequest, LostTurn};
 pub use self::maintenance::{MAINTENANCE_MAX, Maintenance, MaintenanceStep, Maintenances};
 pub use self::parts::{
     Ailment, HostCondition, ListedService, NOTICE_BYTES_MAX, Notice, ServiceDetails, ServiceParts,

@@ -12,11 +12,12 @@ pub(super) fn lines(bytes: &[u8]) {
 }
 
 /// The requests of the programs that run beside a node.
-const REPORTS: [&str; 6] = [
+const REPORTS: [&str; 7] = [
     "HOOK ALERTS",
     r#"HOOK SENT {"hook":"a","is_open":true,"conflicts":0,"facts":[7]}"#,
     r#"SERVICE CHANGE {"directory":"a/b","action":{"report":[7,{"crashed":2}]}}"#,
     r#"SERVICE CHANGE {"directory":"a","action":{"maintain":{"begin":60000}}}"#,
+    r#"SERVICE LOST {"directory":"a/b","action":"discard"}"#,
     r#"SERVICE PAUSE {"directory":"a","token":7,"step":{"paused":{"number":1,"open":[{"ino":9,"access":"maps"}]}}}"#,
     r#"HOOK SET {"name":"a","path":"b\u0000e9","failure":{"step":"check","index":7,"count":1,"text":"c"}}"#,
 ];

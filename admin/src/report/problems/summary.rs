@@ -54,7 +54,7 @@ fn wording(kind: Kind) -> (&'static str, &'static str, Remedy) {
         Kind::SnapshotIncomplete => ("A snapshot is incomplete", "Start offline hosts, or delete the snapshot", Here("pickbox snapshot list")),
         Kind::HistoryFilling => ("Still fetching old versions", "Keep the other hosts online until it is done", Manual),
         Kind::StillIgnored => ("Files stay ignored without a rule", "See why, and release or keep them", Here("pickbox status")),
-        Kind::SetAside => ("Its changes were set aside", "Make such changes on the directory's writer", Manual),
+        Kind::SetAside => ("Its changes were set aside", "Recover what you need on that host, then accept the loss", Manual),
         Kind::ServiceUnreplicated => ("The data of its service is not replicated", "See why on {host}", There("pickbox status")),
         Kind::WriterMissing => ("The writer of {directory} is not in the cluster", "Choose another writer, or remove the rule", Here("pickbox rule list")),
         Kind::ServiceDown => ("Service {service} runs nowhere", "Check its hosts", Here("pickbox service list")),

@@ -11,6 +11,7 @@ mod lookup;
 mod maintain;
 mod own_job;
 mod remove;
+mod restore;
 mod withdraw;
 
 use argh::{ArgsInfo, FromArgs};
@@ -20,6 +21,7 @@ use pickbox_host::exit::{CliError, Exit};
 pub(crate) use self::add::saved::{SavedData, SavedService};
 pub use self::dependents::{Departure, before_departure};
 pub(crate) use self::local::data::{has_entries, open_directory};
+pub use self::restore::{Downtime, RestoreService};
 pub use self::withdraw::before_undo;
 
 /// Run a service on one host, with standbys on the others. If that host fails, another one starts the service with
@@ -40,15 +42,20 @@ enum ServiceCommand {
     Stop(control::StopService),
     Start(control::StartService),
     Maintain(maintain::MaintainService),
+    Restore(RestoreService),
     Remove(remove::RemoveService),
     Withdraw(withdraw::WithdrawServices),
 }
 
-/// Runs a subcommand of `pickbox service`.
+/// Runs a subcommand of `pickbox service`. `restore` runs the subcommand of that name.
 ///
 /// # Errors
 /// If it fails.
-pub fn run(arguments: &ServiceArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
+pub fn run(
+    arguments: &ServiceArguments,
+    shared: &SharedFlags,
+    restore: fn(&RestoreService, &SharedFlags) -> Result<Exit, CliError>,
+) -> Result<Exit, CliError> {
     match &arguments.command {
         ServiceCommand::Add(it) => it.run(shared),
         ServiceCommand::List(_) => list::run(shared),
@@ -56,6 +63,7 @@ pub fn run(arguments: &ServiceArguments, shared: &SharedFlags) -> Result<Exit, C
         ServiceCommand::Stop(it) => it.run(shared),
         ServiceCommand::Start(it) => it.run(shared),
         ServiceCommand::Maintain(it) => it.run(shared),
+        ServiceCommand::Restore(it) => return restore(it, shared),
         ServiceCommand::Remove(it) => it.run(shared),
         ServiceCommand::Withdraw(it) => it.run(shared),
     }?;

@@ -19,7 +19,7 @@ use pickbox_store::content_id::ContentId;
 use pickbox_store::folder::File;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::PastEntry;
-use pickbox_store::record::Body;
+use pickbox_store::record::{Attributes, Body};
 use pickbox_store::time::Time;
 use pickbox_trees::holes::{DataParts, HoleFinder};
 use pickbox_trees::part::Part;
@@ -79,8 +79,91 @@ type SuppliedBatch = Result<Vec<(RelPath, SuppliedEntry, Supply)>, CliError>;
 
 /// An entry, and the parts with data if it is a file with holes.
 struct SuppliedEntry {
-    entry: PastEntry,
+    body: Body,
+    attributes: Attributes,
     parts: Option<DataParts>,
+}
+
+impl SuppliedEntry {
+    /// Finds its bytes, and its parts if the sink `needs_holes`. `path` is its path in the folder.
+    fn find_supply(
+        &mut self,
+        node: &mut NodeClient,
+        local: &mut LocalFiles,
+        path: &RelPath,
+        needs_holes: bool,
+    ) -> Result<Supply, CliError> {
+        let Body::File { size: size @ 1.., content } = self.body else {
+            return Ok(Supply::Ready(Vec::new()));
+        };
+        let mut holes = (needs_holes && HoleFinder::is_needed(size)).then(HoleFinder::default);
+        let supply = find(node, local, (path, size, content), holes.as_mut())?;
+        self.parts = holes.and_then(HoleFinder::finish);
+        Ok(supply)
+    }
+}
+
+/// Copies entries one at a time, for a tree that is no moment of the past.
+pub(super) struct EntryCopier<'a> {
+    node: NodeClient,
+    local: LocalFiles,
+    output: CopyOutput<'a>,
+}
+
+impl<'a> EntryCopier<'a> {
+    /// The node of the session must be on this host.
+    pub(super) fn new(session: &Session, sink: &'a mut dyn TreeSink) -> Result<Self, CliError> {
+        let folder = session.folder().as_deref().and_then(LocalCopies::open);
+        let progress = Progress::new("exporting".to_owned());
+        Ok(Self {
+            node: session.client()?,
+            local: LocalFiles { busy: BTreeMap::new(), folder },
+            output: CopyOutput { sink, tally: CopyTally::default(), progress },
+        })
+    }
+
+    /// Adds an entry of the folder, whose content is a version of the cluster. Returns false if that is gone.
+    pub(super) fn add(
+        &mut self,
+        path: &RelPath,
+        to: &RelPath,
+        body: Body,
+        attributes: Attributes,
+    ) -> Result<bool, CliError> {
+        let mut entry = SuppliedEntry { body, attributes, parts: None };
+        let needs_holes = self.output.sink.needs_holes();
+        let supply = entry.find_supply(&mut self.node, &mut self.local, path, needs_holes)?;
+        self.output.show_progress();
+        self.output.add(&mut self.node, to, &entry, supply)
+    }
+
+    /// Adds a file that is not empty. `read` gives its next bytes from an offset on.
+    pub(super) fn add_by_pieces(
+        &mut self,
+        to: &RelPath,
+        body: Body,
+        attributes: Attributes,
+        mut read: impl FnMut(u64) -> Result<Vec<u8>, CliError>,
+    ) -> Result<(), CliError> {
+        let entry = SuppliedEntry { body, attributes, parts: None };
+        let mut done = 0;
+        while matches!(entry.body, Body::File { size, .. } if done < size) {
+            let piece = read(done)?;
+            self.output.piece(to, &entry, &mut done, &piece)?;
+        }
+        self.output.tally.files += 1;
+        self.output.sink.end()
+    }
+
+    /// Counts an entry that is left out, and clears the line of progress for a message.
+    pub(super) fn count_missing(&mut self) {
+        self.output.count_missing();
+    }
+
+    pub(super) fn finish(self) -> Result<CopyTally, CliError> {
+        self.output.sink.finish()?;
+        Ok(self.output.tally)
+    }
 }
 
 impl TreeCopy {
@@ -138,9 +221,7 @@ impl TreeCopy {
                 let moved = Some(&path).filter(|_| self.top.path != self.to);
                 let moved = moved.and_then(|path| path.rebased(&self.top.path, &self.to));
                 if !output.add(&mut node, moved.as_ref().unwrap_or(&path), &entry, supply)? {
-                    output.tally.missing += 1;
-                    // This clears the line of progress.
-                    output.progress = Progress::new("exporting".to_owned());
+                    output.count_missing();
                     missing(&path);
                 }
             }
@@ -162,26 +243,16 @@ fn supply(
             let (mut batch, mut bytes) = (Vec::new(), 0_u64);
             let mut entries = page?.into_iter().peekable();
             while let Some((path, mut entry)) = entries.next() {
-                let (supply, holes) = match entry.body {
-                    Body::File { size: size @ 1.., content } => {
-                        bytes = bytes.saturating_add(size);
-                        let mut holes =
-                            (needs_holes && HoleFinder::is_needed(size)).then(HoleFinder::default);
-                        (
-                            find(&mut node, &mut local, (&path, size, content), holes.as_mut())?,
-                            holes,
-                        )
-                    }
-                    _ => (Supply::Ready(Vec::new()), None),
-                };
+                if let Body::File { size, .. } = entry.body {
+                    bytes = bytes.saturating_add(size);
+                }
                 if entry.body == Body::Directory && entry.attributes.mtime == Time::default() {
                     entry.attributes.mtime = DIRECTORY_TIME;
                 }
-                batch.push((
-                    path,
-                    SuppliedEntry { entry, parts: holes.and_then(HoleFinder::finish) },
-                    supply,
-                ));
+                let PastEntry { body, attributes, .. } = entry;
+                let mut entry = SuppliedEntry { body, attributes, parts: None };
+                let supply = entry.find_supply(&mut node, &mut local, &path, needs_holes)?;
+                batch.push((path, entry, supply));
                 if bytes >= BATCH_BYTES || entries.peek().is_none() {
                     if batches.send(Ok(std::mem::take(&mut batch))).is_err() {
                         return Ok(());
@@ -259,7 +330,7 @@ impl CopyOutput<'_> {
             Supply::Local(file) => file.copy(|piece| self.piece(path, entry, &mut done, piece))?,
             Supply::Daemon => {}
         }
-        if let Body::File { size, content } = entry.entry.body
+        if let Body::File { size, content } = entry.body
             && done < size
         {
             let mut rest = Remainder { output: self, path, entry, done, skip: done, error: None };
@@ -275,7 +346,7 @@ impl CopyOutput<'_> {
             }
         }
         self.sink.end()?;
-        *match entry.entry.body {
+        *match entry.body {
             Body::File { .. } => &mut self.tally.files,
             Body::Directory => &mut self.tally.directories,
             Body::Symlink { .. } => &mut self.tally.symlinks,
@@ -286,9 +357,9 @@ impl CopyOutput<'_> {
     fn begin(
         &mut self,
         path: &RelPath,
-        SuppliedEntry { entry, parts }: &SuppliedEntry,
+        SuppliedEntry { body, attributes, parts }: &SuppliedEntry,
     ) -> Result<(), CliError> {
-        self.sink.begin(path, &entry.body, &entry.attributes, parts.as_ref())
+        self.sink.begin(path, body, attributes, parts.as_ref())
     }
 
     /// Writes a piece of a large file after `done` bytes. The file begins only with its first piece, so one whose
@@ -308,6 +379,12 @@ impl CopyOutput<'_> {
         self.tally.bytes += wide(piece.len());
         self.show_progress();
         Ok(())
+    }
+
+    fn count_missing(&mut self) {
+        self.tally.missing += 1;
+        // This clears the line of progress.
+        self.progress = Progress::new("exporting".to_owned());
     }
 
     fn show_progress(&mut self) {

@@ -5,6 +5,7 @@
 mod busy_files;
 mod copier;
 mod directory;
+mod lost;
 mod sink;
 
 use std::io::BufWriter;
@@ -16,10 +17,11 @@ use pickbox_admin::node::Freshness;
 use pickbox_admin::table::bytes_words;
 use pickbox_client::ask::freshness;
 use pickbox_client::moment::AtArgument;
-use pickbox_client::{Access, Session, SharedFlags, service_or_path};
+use pickbox_client::{Access, LocatedService, Session, SharedFlags, find_service, service_or_path};
 use pickbox_copies::Shortfalls;
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{StandardOutput, is_terminal, is_watched, say, show_json};
+use pickbox_host::text::time_text;
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
@@ -30,6 +32,8 @@ use serde::Serialize;
 
 use self::copier::{CopyTally, TreeCopy};
 use self::directory::ExportDirectory;
+use self::lost::LostCopy;
+use self::sink::TreeSink;
 use crate::shared::history::view::PastView;
 use crate::shared::revert::services::cuts::CutServices;
 
@@ -58,6 +62,107 @@ pub(crate) struct ExportArguments {
     /// use this host's own state, which may be out of date; works even if most hosts are offline
     #[argh(switch)]
     local: bool,
+
+    /// on the former writer of a service: its whole directory as this host left it, with the writes that the takeover lost
+    #[argh(switch)]
+    lost: bool,
+}
+
+/// The tree that is exported.
+enum ExportedTree {
+    Past(TreeCopy),
+    Lost(LostCopy),
+}
+
+impl ExportedTree {
+    fn past(
+        arguments: &ExportArguments,
+        shared: &SharedFlags,
+    ) -> Result<(Session, Self), CliError> {
+        let freshness = freshness(arguments.local);
+        let word = &service_or_path(shared, &arguments.path, Access::Read(freshness))?;
+        let session = Session::open(shared, &[word])?;
+        let at = whole_moment(&session, word, &arguments.at, freshness)?;
+        let top = PastView::of_word(&session, &mut session.client()?, word, &at, freshness)?;
+        if !top.is_there() {
+            return Err(top.not_found(&session));
+        }
+        top.mention_link(&session);
+        refuse_terminal(arguments, || session.exact_word(word))?;
+        let copy = if arguments.to.is_some() { into_directory(top) } else { with_own_name(top) };
+        Ok((session, Self::Past(copy)))
+    }
+
+    fn lost(
+        arguments: &ExportArguments,
+        shared: &SharedFlags,
+    ) -> Result<(Session, Self), CliError> {
+        let LocatedService { session, record, .. } =
+            find_service(shared, &arguments.path, freshness(arguments.local))?;
+        refuse_terminal(arguments, || format!("{} --lost", session.word(&record.directory)))?;
+        let to =
+            if arguments.to.is_some() { RelPath::root() } else { last_name(&record.directory) };
+        let copy = LostCopy::open(&session, &record, &arguments.at.0, to)?;
+        Ok((session, Self::Lost(copy)))
+    }
+
+    fn run(&self, session: &Session, sink: &mut dyn TreeSink) -> Result<CopyTally, CliError> {
+        let mut missing = |path: &RelPath| say(format_args!("pickbox: content is gone: {path}"));
+        match self {
+            Self::Past(copy) => copy.run(session, sink, &mut missing),
+            Self::Lost(copy) => copy.run(session, sink, &mut missing),
+        }
+    }
+
+    /// The moment, or the token of the lost turn.
+    fn index(&self) -> Index {
+        match self {
+            Self::Past(copy) => copy.top.moment.index,
+            Self::Lost(copy) => copy.turn.token,
+        }
+    }
+
+    fn words(&self, session: &Session) -> String {
+        match self {
+            Self::Past(copy) => {
+                format!("{} at index {}", session.name(&copy.top.path), self.index())
+            }
+            Self::Lost(LostCopy { turn, .. }) => format!(
+                "{} as this host left it, last changed at {}",
+                session.name(&turn.directory),
+                time_text::local(turn.changed_ms)
+            ),
+        }
+    }
+
+    /// Why an export without so many files has failed.
+    fn lack_words(&self, count: u64) -> String {
+        let files = files_words(count);
+        match self {
+            Self::Past(_) => format!(
+                "the export lacks {files}, listed above, whose content no host that is online has; the rest was exported"
+            ),
+            Self::Lost(_) => format!(
+                "that state cannot be had whole any more: {files}, listed above, could not be kept or have been replaced \
+                 since. The rest was exported, but do not start a database on it"
+            ),
+        }
+    }
+}
+
+/// `words` gives the arguments for the advice.
+fn refuse_terminal(
+    arguments: &ExportArguments,
+    words: impl FnOnce() -> String,
+) -> Result<(), CliError> {
+    if arguments.to.is_some() || !is_terminal() {
+        return Ok(());
+    }
+    Err(CliError::Usage(format!(
+        "An archive is not written to a terminal. Redirect it, as in `pickbox export {} > export.tar`, \
+         or pass --to DIR.",
+        words()
+    )))
 }
 
 /// The output of `--json`.
@@ -69,53 +174,33 @@ struct ExportOutput<'a> {
 }
 
 pub(crate) fn export(arguments: &ExportArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
-    let ExportArguments { path: word, at, to, local } = arguments;
+    let to = &arguments.to;
     if shared.json && to.is_none() {
         let text = "--json needs --to DIR, since the archive would go to standard output too.";
         return Err(CliError::Usage(text.to_owned()));
     }
-    let word = &service_or_path(shared, word, Access::Read(freshness(*local)))?;
-    let session = Session::open(shared, &[word])?;
-    let at = whole_moment(&session, word, at, freshness(*local))?;
-    let top = PastView::of_word(&session, &mut session.client()?, word, &at, freshness(*local))?;
-    if !top.is_there() {
-        return Err(top.not_found(&session));
-    }
-    top.mention_link(&session);
-    let (index, name) = (top.moment.index, session.name(&top.path));
-    let copy = if to.is_some() { into_directory(top) } else { with_own_name(top) };
-    let mut missing = |path: &RelPath| say(format_args!("pickbox: content is gone: {path}"));
+    let open = if arguments.lost { ExportedTree::lost } else { ExportedTree::past };
+    let (session, tree) = open(arguments, shared)?;
     let (tally, exit) = match to {
-        None if is_terminal() => {
-            return Err(CliError::Usage(format!(
-                "An archive is not written to a terminal. Redirect it, as in `pickbox export {} > export.tar`, \
-                 or pass --to DIR.",
-                session.exact_word(word)
-            )));
-        }
         None => {
             let mut archive = Archive::new(BufWriter::with_capacity(BUFFER_BYTES, StandardOutput));
-            (copy.run(&session, &mut archive, &mut missing)?, Exit::Ok)
+            (tree.run(&session, &mut archive)?, Exit::Ok)
         }
         Some(directory) => {
             let mut writer =
                 ExportDirectory::create(directory, session.status()?.account_mapping())?;
-            let tally = copy.run(&session, &mut writer, &mut missing)?;
+            let tally = tree.run(&session, &mut writer)?;
             (tally, report_shortfalls(directory, writer.shortfalls()))
         }
     };
     if shared.json {
-        show_json(&ExportOutput { index, tally: &tally })?;
+        show_json(&ExportOutput { index: tree.index(), tally: &tally })?;
     } else if is_watched() {
         let (files, size) = (files_words(tally.files), bytes_words(tally.bytes));
-        say(format_args!("Exported {files} ({size}) of {name} at index {index}"));
+        say(format_args!("Exported {files} ({size}) of {}", tree.words(&session)));
     }
     if tally.missing > 0 {
-        let text = format!(
-            "the export lacks {}, listed above, whose content no host that is online has; the rest was exported",
-            files_words(tally.missing)
-        );
-        return Err(CliError::Refused { code: Code::Gone, text });
+        return Err(CliError::Refused { code: Code::Gone, text: tree.lack_words(tally.missing) });
     }
     Ok(exit)
 }
@@ -152,9 +237,11 @@ fn whole_moment(
 
 /// A copy whose top keeps its last name, as it was written.
 fn with_own_name(top: PastView) -> TreeCopy {
-    let to =
-        top.written.split().map_or_else(RelPath::root, |(_, name)| RelPath::root().join(&name));
-    TreeCopy { top, to }
+    TreeCopy { to: last_name(&top.written), top }
+}
+
+fn last_name(path: &RelPath) -> RelPath {
+    path.split().map_or_else(RelPath::root, |(_, name)| RelPath::root().join(&name))
 }
 
 /// A copy for a directory, which takes the place of the top unless that is a single file.

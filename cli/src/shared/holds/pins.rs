@@ -12,15 +12,12 @@ use pickbox_store::kept_cuts::PinnedCut;
 use pickbox_store::name::RelPath;
 use pickbox_store::record::Body;
 use pickbox_store::snapshots::{SnapshotChange, SnapshotKind};
+use pickbox_trees::Plan;
 use pickbox_trees::restore::LaterItems;
 use pickbox_trees::whole::WholeDirectory;
-use pickbox_trees::{Plan, Verb};
 
 use crate::shared::revert::job::JobRun;
-use crate::shared::revert::summary::counted;
-
-/// How many files of each kind of later write are named.
-const NAMED_MAX: usize = 10;
+use crate::shared::revert::services::LaterWrites;
 
 /// One of them.
 #[derive(Debug, PartialEq, Eq)]
@@ -116,36 +113,17 @@ impl ServicePin {
 
     /// Says which later writes are discarded by the `plan` that returns the directory to the cut.
     pub(crate) fn loss_words(&self, job: &JobRun<'_>, session: &Session, plan: &Plan) -> String {
-        let mut lost = WholeDirectory { path: &self.directory, now: job.now }.changes(plan);
-        lost.retain(|it| it.verb != Verb::Create && it.data.body != Body::Directory);
         let id = &self.cut.id;
-        if lost.is_empty() {
+        let whole = WholeDirectory { path: &self.directory, now: job.now };
+        let Some(lost) = LaterWrites::of(session, whole, plan) else {
             return format!(
                 "pickbox: no file was added or changed after the cut {id}, so a return to it discards no later writes."
             );
-        }
+        };
         let mut lines = vec![format!(
             "pickbox: a return to the cut {id} discards everything that the service has written since. That \
-             concerns {}:",
-            counted(lost.len(), "file", "files")
+             concerns {lost}"
         )];
-        // Each kind has its own limit, so that many new files do not hide a changed database.
-        for (verb, what) in [
-            (Verb::Replace, "changed"),
-            (Verb::Remove, "added"),
-            (Verb::Rename, "renamed"),
-            (Verb::Adjust, "given other attributes"),
-        ] {
-            let paths = lost
-                .iter()
-                .filter(|it| it.verb == verb)
-                .map(|it| it.from.as_ref().unwrap_or(&it.path));
-            let more = paths.clone().count().saturating_sub(NAMED_MAX);
-            lines.extend(
-                paths.take(NAMED_MAX).map(|it| format!("  {} ({what} later)", session.name(it))),
-            );
-            lines.extend((more > 0).then(|| format!("  and {more} more that were {what} later")));
-        }
         let directory = session.word(&self.directory);
         lines.push(format!(
             "`{}` shows all changes. To get back only some files instead, copy them from `{}`.",

@@ -29,7 +29,7 @@ use pickbox_trees::{ChangeReader, NotedChange, Plan};
 
 use super::hindrances::{self, BARRIER, Concern};
 use super::sending::{SendTerms, send_all};
-use super::services::{ServiceReview, StartBars};
+use super::services::{ServiceReview, ServiceScope, StartBars, SubjectService};
 use super::space::SpaceCheck;
 use super::summary::JobSummary;
 use crate::shared::file_requests::tokens;
@@ -87,6 +87,8 @@ pub(crate) struct JobRequest<'a> {
     /// Whether files that were added later may stay in one of the data directories of a service with cuts.
     pub(crate) may_keep_later: bool,
     pub(crate) is_dry_run: bool,
+    /// The service, if the command is `service restore`. Its dry run comes before the stop, and on any host.
+    pub(crate) service: Option<&'a ServiceScope>,
 }
 
 /// One run of a job.
@@ -164,6 +166,31 @@ impl<'a> JobRun<'a> {
         self.session.suggestion(self.shared, words)
     }
 
+    /// Takes it as no hindrance that this host's edits could not be committed.
+    pub(crate) fn forget_unflushed(&mut self) {
+        self.unflushed = None;
+    }
+
+    /// Fails if a service or the disks would refuse a plan. It changes nothing, and does not list the plan.
+    pub(crate) fn rehearse(
+        &self,
+        node: &mut NodeClient,
+        plan: &mut Plan,
+        request: &JobRequest<'_>,
+    ) -> Result<(), CliError> {
+        let status = fetch_status(self.session.target())?;
+        let services = ServiceReview { job: self, request, status: &status }.sift(node, plan)?;
+        if !services.refusals.is_empty() {
+            return Err(CliError::Cluster(services.refusals.join("\n")));
+        }
+        let space = SpaceCheck::of(self, node, &status, &plan.tasks)?;
+        space.verdict()?;
+        for sentence in space.forecast() {
+            say(format_args!("pickbox: {sentence}"));
+        }
+        Ok(())
+    }
+
     /// Carries a plan out, or only shows it, and reports.
     pub(crate) fn finish(
         mut self,
@@ -178,7 +205,8 @@ impl<'a> JobRun<'a> {
         let status = fetch_status(self.session.target())?;
         let services = ServiceReview { job: &self, request: &request, status: &status }
             .sift(node, &mut plan)?;
-        let JobRequest { concern, nothing, command, mut shortfalls, is_dry_run, .. } = request;
+        let JobRequest { concern, nothing, command, mut shortfalls, is_dry_run, service, .. } =
+            request;
         let Plan { tasks, left } = plan;
         let space = SpaceCheck::of(&self, node, &status, &tasks)?;
         let is_all_refused = tasks.is_empty() && !services.refusals.is_empty();
@@ -218,6 +246,7 @@ impl<'a> JobRun<'a> {
             tokens: tokens(),
             is_interrupted: Arc::default(),
         };
+        let torn_after = services.admitted.iter().find_map(SubjectService::torn_after);
         let bars = StartBars::raise(&self, node, services.admitted, &mut terms)?;
         summary.achieved = send_all(node, &tasks, &terms);
         if summary.achieved.stopped.is_none() {
@@ -225,8 +254,12 @@ impl<'a> JobRun<'a> {
         }
         shortfalls.extend(bars.settle(node, terms, &mut summary));
         if self.is_continued || !summary.achieved.done.is_empty() {
-            summary.undo =
-                mark.map(|it| self.suggestion(&format!("undo --job {}", JobId::from(it))));
+            let undo = |mark: JobMark| match service {
+                // An undo would need the service stopped, and would be refused once it has written again.
+                Some(scope) => scope.command(&format!("@{}", torn_after.unwrap_or(mark.began))),
+                None => format!("undo --job {}", JobId::from(mark)),
+            };
+            summary.undo = mark.map(|it| self.suggestion(&undo(it)));
         }
         if self.shared.json {
             summary.show_json()

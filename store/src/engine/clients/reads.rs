@@ -167,6 +167,7 @@ impl Engine {
             | Query::Remove { .. }
             | Query::Status
             | Query::PauseService(_)
+            | Query::Lost(_)
             | Query::Flush { .. }
             | Query::Wait { .. }
             | Query::Held

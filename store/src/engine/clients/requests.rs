@@ -26,10 +26,7 @@ impl Engine {
                 (request.reply)(Answer::Status(Box::new(status)));
             }
             Query::Cluster => self.request_cluster_status(request)?,
-            Query::Held => {
-                let holds = self.holds()?;
-                (request.reply)(Answer::Held(holds));
-            }
+            Query::Held => (request.reply)(Answer::Held(self.holds()?)),
             Query::HeldFiles { hold, .. }
                 if self.holder_of(&HoldChoice::One(hold.clone())).is_some() =>
             {
@@ -65,6 +62,7 @@ impl Engine {
             | Query::ChangeRules(_)
             | Query::Resolve { .. } => self.read(request)?,
             Query::ChangeService(_) => self.service_change_request(request)?,
+            Query::Lost(lost) => (request.reply)(self.answer_about_lost(&lost)),
             Query::PauseService(message) => {
                 self.step_cuts(CutEvent::Supervisor(request, &message))?;
             }

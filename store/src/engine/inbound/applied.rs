@@ -137,6 +137,7 @@ impl Engine {
         if outcomes.contains(&Outcome::Rules(Ok(()))) {
             self.rules_changed()?;
         } else if outcomes.contains(&Outcome::Service(Ok(()))) {
+            self.follow_lost_turns()?;
             self.follow_services();
         }
         if outcomes.iter().any(|outcome| matches!(outcome, Outcome::SnapshotsChanged(_))) {

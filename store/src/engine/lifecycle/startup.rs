@@ -144,6 +144,7 @@ impl Engine {
             databases: Databases::default(),
             writers: crate::engine::writers::Writers::default(),
             lags: crate::engine::lag::Lags::default(),
+            lost_turns: crate::engine::lost_turns::LostTurns::default(),
             service_attributes: crate::engine::local_attributes_adapter::ServiceAttributes::default(
             ),
             cuts: Cuts::default(),

@@ -22,6 +22,7 @@ use self::last_changes::LastChanges;
 use self::needed_files::NeededFiles;
 use self::reused_names::ReusedNames;
 use self::set_aside::OpenSet;
+pub(super) use self::set_aside::{directory, keep, names, remove_tree};
 use crate::engine::cuts::CutEvent;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
@@ -101,12 +102,18 @@ impl Engine {
         })
     }
 
+    /// The name by which rules and turns know this node.
+    pub(super) fn writer_name(&self) -> &str {
+        let mut members = self.index.members().members.iter();
+        members.find(|it| it.id == self.me).map_or(&self.name, |it| &it.name)
+    }
+
     /// Takes up the writers that the rules name now.
     pub(super) fn writers_changed(&mut self) -> Result<(), Fatal> {
+        self.follow_lost_turns()?;
         self.follow_services();
-        let (rules, members) = (self.index.rules(), &self.index.members().members);
-        let name = members.iter().find(|it| it.id == self.me).map_or(&self.name, |it| &it.name);
-        let own = rules.writers().filter(|(_, writer)| writer.node == *name);
+        let (rules, name) = (self.index.rules(), self.writer_name());
+        let own = rules.writers().filter(|(_, writer)| writer.node == name);
         let (own, fences): (Vec<_>, _) =
             (own.map(|(path, _)| path).collect(), Fences::against(name, rules));
         if self.is_live() && own.iter().any(|path| !self.writers.own.contains(path)) {

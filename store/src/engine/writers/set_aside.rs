@@ -12,10 +12,11 @@ use crate::contents::live_file::copy;
 use crate::engine::disk::state_dir::DISCARDED;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, File, FolderError, Kind};
+use crate::folder::{Dir, File, FolderError, Found, Kind};
 use crate::name::{DEPTH_MAX, Name, RelPath};
 use crate::placed::{LocalId, Placed};
 use crate::problem_kind::ProblemKind;
+use crate::services::{LostAction, LostRequest};
 use crate::time::time_name;
 
 const SETS: &str = "writer";
@@ -49,7 +50,7 @@ fn lacks_contents(set: &Name) -> bool {
     set.as_bytes().ends_with(WITHOUT_CONTENTS.as_bytes())
 }
 
-fn directory(above: &Dir, name: &Name) -> Result<Dir, FolderError> {
+pub(in crate::engine) fn directory(above: &Dir, name: &Name) -> Result<Dir, FolderError> {
     match above.open_dir(name) {
         Err(FolderError::Absent(_)) => above.mkdir(name, 0o700),
         other => other,
@@ -61,7 +62,12 @@ fn failure(dir: &Dir, error: &std::io::Error) -> FolderError {
 }
 
 /// Gives a file a second name, or copies it if the daemon may not. `Exists` if another file has that name.
-fn keep(from: &Dir, name: &Name, to: &Dir, kept: &Name) -> Result<(), FolderError> {
+pub(in crate::engine) fn keep(
+    from: &Dir,
+    name: &Name,
+    to: &Dir,
+    kept: &Name,
+) -> Result<(), FolderError> {
     let stat = from.stat(name)?;
     match from.link(name, to, kept) {
         Err(FolderError::Exists(_)) if to.stat(kept)?.same_inode(&stat) => Ok(()),
@@ -84,16 +90,49 @@ fn note(set: &Dir, line: &str) -> Result<(), FolderError> {
     written.map_err(|error| failure(set, &error))
 }
 
-fn names(dir: &Dir) -> Result<Vec<Name>, FolderError> {
+pub(in crate::engine) fn names(dir: &Dir) -> Result<Vec<Name>, FolderError> {
     dir.list()?.map(|entry| Ok(entry?.name)).collect()
 }
 
-fn remove_tree(dir: &Dir, name: &Name, levels: usize) -> Result<(), FolderError> {
+pub(in crate::engine) fn remove_tree(
+    dir: &Dir,
+    name: &Name,
+    levels: usize,
+) -> Result<(), FolderError> {
     let Some(inner) = dir.open_dir(name).ok().filter(|_| levels > 0) else {
         return dir.unlink(name);
     };
     names(&inner)?.iter().try_for_each(|name| remove_tree(&inner, name, levels - 1))?;
     dir.rmdir(name)
+}
+
+/// The lines of a set's list.
+fn listed_changes(set: &Dir) -> Result<Vec<String>, FolderError> {
+    let Some(list) = set.file(&made(LIST)).known()? else { return Ok(Vec::new()) };
+    let size = set.stat(&made(LIST))?.size;
+    let bytes = list.read_up_to(usize::try_from(size).unwrap_or(usize::MAX));
+    let bytes = bytes.map_err(|error| failure(set, &error))?;
+    Ok(String::from_utf8_lossy(&bytes).lines().map(str::to_owned).collect())
+}
+
+/// Whether a line of a list is about a directory, or a path in it.
+fn is_change_in(line: &str, directory: &RelPath) -> bool {
+    let rest = line.split_once(' ').and_then(|(_, path)| path.strip_prefix(&directory.to_string()));
+    directory.is_root() || rest.is_some_and(|it| it.is_empty() || it.starts_with('/'))
+}
+
+/// Removes the entry at the end of a chain of names, and then the directories of the chain that are empty.
+fn prune(dir: &Dir, chain: &[Name]) -> Result<(), FolderError> {
+    let Some((name, rest)) = chain.split_first() else { return Ok(()) };
+    if dir.look(name).known()?.is_none() {
+        return Ok(());
+    }
+    if rest.is_empty() {
+        return remove_tree(dir, name, DEPTH_MAX);
+    }
+    let inner = dir.open_dir(name)?;
+    prune(&inner, rest)?;
+    if names(&inner)?.is_empty() { dir.rmdir(name) } else { Ok(()) }
 }
 
 impl Engine {
@@ -194,21 +233,55 @@ impl Engine {
         directory(&sets, &self.writers.set.insert(OpenSet { name, used_ms: now_ms }).name)
     }
 
-    /// The alarm that lasts until the admin has removed the sets.
-    pub(in crate::engine) fn set_aside_alarm(&self) -> Option<Alarm> {
+    /// The directory of the sets, if there is one.
+    fn existing_sets(&self) -> Option<Dir> {
         let state = self.disk.state.dir().ok()?;
         let mut tops = [&state].into_iter().chain(self.disk.state.near().map(|(near, _)| near));
-        let sets =
-            tops.find_map(|top| top.open_dir(&made(DISCARDED)).ok()?.open_dir(&made(SETS)).ok())?;
+        tops.find_map(|top| top.open_dir(&made(DISCARDED)).ok()?.open_dir(&made(SETS)).ok())
+    }
+
+    /// Counts the changes in the directory of a service that are a problem, and discards their files if the request says
+    /// so. A set stays for as long as it has anything else that is a problem.
+    pub(in crate::engine) fn review_sets(&self, request: &LostRequest) -> Result<u64, FolderError> {
+        let Some(sets) = self.existing_sets() else { return Ok(0) };
+        let services = self.index.services().all();
+        // In a service, only contents count.
+        let needs_files = |line: &String| {
+            !line.starts_with(KEPT_WHEN_CLOSED)
+                && services.iter().any(|it| is_change_in(line, &it.directory))
+        };
+        let chain: Vec<_> = [made(FILES)].into_iter().chain(request.directory.names()).collect();
+        let mut count = 0;
+        for name in names(&sets)?.iter().filter(|it| !lacks_contents(it)) {
+            let Some(set) = Found::from(sets.open_dir(name)).known()? else { continue };
+            let (own, others): (Vec<_>, Vec<_>) = listed_changes(&set)?
+                .into_iter()
+                .partition(|line| is_change_in(line, &request.directory));
+            count += u64::try_from(own.len()).unwrap_or(0);
+            if request.action == LostAction::List || own.is_empty() {
+                continue;
+            }
+            prune(&set, &chain)?;
+            if !set.look(&made(FILES)).may_exist() && others.iter().all(needs_files) {
+                remove_tree(&sets, name, DEPTH_MAX)?;
+            }
+        }
+        Ok(count)
+    }
+
+    /// The alarm that lasts until the admin has removed the sets.
+    pub(in crate::engine) fn set_aside_alarm(&self) -> Option<Alarm> {
+        let sets = self.existing_sets()?;
         let some = sets.first_names(KEPT_WITHOUT_CONTENTS + 1);
         if !some.may_be(|names| names.iter().any(|it| !lacks_contents(it))) {
             return None;
         }
         let text = format!(
             "changes on {} were set aside, because another host is the writer of their directory: copy what you need \
-             from {} there, then delete it",
+             from {} there, then delete it{}",
             self.name,
-            self.set_aside_path().display()
+            self.set_aside_path().display(),
+            self.lost_turn_advice().unwrap_or_default()
         );
         Some(Alarm::new(ProblemKind::SetAside, text))
     }

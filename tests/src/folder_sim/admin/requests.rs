@@ -82,6 +82,8 @@ requests! {
     Query::ChangeService(_), "change a service" => InTrial;
     Query::PauseService(_), "pause a service" =>
         NotDrawn("only the supervisors send it, in the seeds with cuts");
+    Query::Lost(_), "lost writes" =>
+        NotDrawn("it deletes what is set aside, which the judge needs to account for each write");
     Query::Rules, "rules" => Drawn(Rules, 2, |_| Some(Query::Rules));
     Query::ChangeRules(_), "change rules" => Drawn(Rules, 10, |it| it.change_rules());
     Query::Conflicts(_), "conflicts" => Drawn(Conflicts, 2, |_| Some(Query::Conflicts(None)));

@@ -90,6 +90,22 @@ fn the_only_data_directory_is_a_whole_cut_by_each_name() {
     assert_eq!(state(&cluster, DATA_DIRECTORY), ("old".to_owned(), true));
 }
 
+/// No host can run the service, so the command fails after the restore.
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn the_restore_of_a_service_leaves_out_the_directories_that_the_admin_names() {
+    let cluster = with_data(&[DATA, FILES]);
+    let restore = |flags: &[&str], code, expected: &[&str]| {
+        let words = ["service", "restore", "shop", "--at", "@good", "--yes", "--timeout", "2s"];
+        cluster.assert_prints(0, &[&words[..], flags].concat(), code, expected);
+    };
+    restore(&["--except", "/etc"], 64, &["Pass one of these"]);
+    restore(&["--except", FILES, "--except", DATA], 64, &["all data"]);
+    restore(&["--except", FILES], 1, &["(stays as it is)", "has not started yet"]);
+    assert_eq!(state(&cluster, DATA_DIRECTORY), ("old".to_owned(), false));
+    assert_eq!(state(&cluster, FILES_DIRECTORY).0, "new");
+}
+
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn one_of_several_data_directories_keeps_later_files_only_on_request() {

@@ -196,7 +196,7 @@ pub(super) fn is_locked_by_caller(
 }
 
 /// Waits for the locks of others on the directory to end, and returns whether they have.
-pub(super) fn await_unlocked(node: &mut NodeClient, directory: &RelPath) -> Result<bool, CliError> {
+pub(crate) fn await_unlocked(node: &mut NodeClient, directory: &RelPath) -> Result<bool, CliError> {
     let (own, until) = (tokens(), clock::now() + PATIENCE);
     while !locks_on(node, directory)?.iter().all(|it| own.contains(it)) {
         if clock::now() >= until {

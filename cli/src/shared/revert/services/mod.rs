@@ -9,9 +9,15 @@ mod bars;
 mod contents;
 pub(crate) mod cuts;
 mod ignored;
+mod later_writes;
 mod moments;
 mod review;
+mod scope;
 mod subject;
 
 pub(super) use self::bars::StartBars;
+pub(crate) use self::bars::await_unlocked;
+pub(crate) use self::later_writes::LaterWrites;
 pub(super) use self::review::ServiceReview;
+pub(crate) use self::scope::{DataDirectory, ServiceScope};
+pub(super) use self::subject::SubjectService;

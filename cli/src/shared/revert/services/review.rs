@@ -97,6 +97,26 @@ impl ServiceReview<'_> {
         }
     }
 
+    /// How far a plan returns the data of a service to the moment. Directories that the admin leaves out do not count.
+    fn likeness(
+        &self,
+        node: &mut NodeClient,
+        service: &SubjectService,
+        plan: &Plan,
+    ) -> Result<Likeness, CliError> {
+        let at = self.job.mark.after;
+        let Some(scope) = self.request.service.filter(|it| !it.except.is_empty()) else {
+            return self.data_directory(service).likeness(&mut node.watched_past(), plan, at);
+        };
+        for data in &scope.restored {
+            let directory = WholeDirectory { path: &data.path, now: self.job.now };
+            if directory.likeness(&mut node.watched_past(), plan, at)? != Likeness::Exact {
+                return Ok(Likeness::Partial);
+            }
+        }
+        Ok(Likeness::Exact)
+    }
+
     /// The later files that would stay in one of several data directories, unless the admin has asked for that.
     fn unwanted_later<'a>(&self, service: &SubjectService, plan: &'a Plan) -> Vec<&'a RelPath> {
         let is_data = matches!(service.part, Some(ServicePart::OneOfSeveral));
@@ -121,13 +141,16 @@ impl ServiceReview<'_> {
                 "`pickbox service add` has not finished. Run it again on {host}."
             )));
         }
-        let obstacle = host_obstacle(service);
+        // `service restore` stops the service and becomes its writer after this look.
+        let is_ahead = self.request.service.is_some() && self.request.is_dry_run;
+        let obstacle = host_obstacle(service).filter(|_| !is_ahead);
         if obstacle.is_none()
+            && !is_ahead
             && let Some(why) = self.local_obstacle(node, service, plan)?
         {
             return Ok(Some(why));
         }
-        let likeness = self.data_directory(service).likeness(&mut node.watched_past(), plan, at)?;
+        let likeness = self.likeness(node, service, plan)?;
         let is_exact_part = service.part == Some(ServicePart::OneOfSeveral)
             && service.uses_cuts()
             && self.named_directory().likeness(&mut node.watched_past(), plan, at)?
@@ -306,7 +329,10 @@ impl ServiceReview<'_> {
 
     /// The commands for the moments that work.
     fn offer(&self, service: &SubjectService, moments: &[WorkingMoment]) -> String {
-        let command = |it: &WorkingMoment| service.restore_command(self.job, &it.name);
+        let command = |it: &WorkingMoment| match self.request.service {
+            Some(scope) => self.job.suggestion(&scope.command(&format!("@{}", it.name))),
+            None => service.restore_command(self.job, &it.name),
+        };
         let Some((first, others)) = moments.split_first() else {
             let advice = match service.torn_after() {
                 Some(_) => format!(
@@ -320,10 +346,13 @@ impl ServiceReview<'_> {
                  older snapshot. {advice}"
             );
         };
+        let steps = match self.request.service {
+            Some(_) => format!("Run this:\n  {}", command(first)),
+            None => service.steps(self.job, &self.status.node_id, command(first)),
+        };
         let mut lines = vec![format!(
-            "The whole service can be restored as it was at {}. {}",
-            time_text::local(first.wall_ms),
-            service.steps(self.job, &self.status.node_id, command(first))
+            "The whole service can be restored as it was at {}. {steps}",
+            time_text::local(first.wall_ms)
         )];
         lines.extend(others.iter().map(|it| {
             format!(

@@ -98,7 +98,7 @@ impl SubjectService {
     }
 
     /// The last index at which the directory was whole, if a restore has not finished.
-    pub(super) fn torn_after(&self) -> Option<Index> {
+    pub(in crate::shared::revert) fn torn_after(&self) -> Option<Index> {
         match self.order()? {
             ServiceOrder::Restoring { whole_at, .. } => Some(*whole_at),
             _ => None,

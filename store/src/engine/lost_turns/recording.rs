@@ -1,0 +1,157 @@
+//! Lists a directory, and keeps those of its files that the cluster cannot be relied on to have.
+
+use std::error::Error;
+
+use crate::contents::live_file::copy;
+use crate::engine::fatal::Fatal;
+use crate::engine::writers::keep;
+use crate::folder::{Dir, Folder, FolderError, Kind, Stat, free_bytes};
+use crate::lost_turns::{KeptFile, LostEntry, empty_file, kept_name};
+use crate::name::{Name, RelPath};
+use crate::record::{Attributes, Body};
+use crate::time::Time;
+
+/// A file that was written so shortly before the last change of the directory is kept, even if it looks like the
+/// cluster's version. After queued writes or a power outage its times prove nothing, and the history drops the versions
+/// of busy files first.
+const BUSY_SECS: i64 = 24 * 3_600;
+
+/// What the engine knows of an entry on the disk.
+#[derive(Debug)]
+pub(in crate::engine) struct EntryFacts {
+    pub(in crate::engine) attributes: Attributes,
+    /// The version of the log that it has, unless it has changed since.
+    pub(in crate::engine) logged: Option<Body>,
+}
+
+/// Tells the [`EntryFacts`].
+pub(in crate::engine) trait EntryView {
+    /// `None` if the attributes of the entry cannot be read.
+    fn facts(&mut self, path: &RelPath, stat: &Stat) -> Result<Option<EntryFacts>, Fatal>;
+}
+
+/// The entries of a directory, from the top down.
+pub(super) struct DirectoryListing {
+    entries: Vec<ListedEntry>,
+    /// The latest change time among them.
+    pub(super) changed: Time,
+}
+
+struct ListedEntry {
+    entry: LostEntry,
+    /// The metadata of a regular file with bytes.
+    file: Option<Stat>,
+}
+
+impl DirectoryListing {
+    /// An entry that cannot be read is listed without a body.
+    pub(super) fn of(
+        folder: &Folder,
+        top: &RelPath,
+        view: &mut impl EntryView,
+    ) -> Result<Self, Fatal> {
+        let mut listing = Self { entries: Vec::new(), changed: Time::default() };
+        let mut waiting = vec![(top.clone(), folder.dir(top).and_then(|it| it.stat_self()))];
+        while let Some((path, stat)) = waiting.pop() {
+            let Ok(stat) = stat else {
+                listing.entries.push(ListedEntry::unreadable(path));
+                continue;
+            };
+            let body = match stat.kind {
+                // Sockets, pipes and mounts are no data.
+                Kind::Special => continue,
+                Kind::Directory => children(folder, &path).ok().map(|all| {
+                    waiting.extend(all);
+                    Body::Directory
+                }),
+                Kind::Symlink => link_body(folder, &path),
+                Kind::File => (stat.size == 0).then(empty_file),
+            };
+            listing.changed = listing.changed.max(stat.ctime);
+            let Some(EntryFacts { attributes, logged }) = view.facts(&path, &stat)? else {
+                waiting.retain(|(it, _)| !it.is_within(&path));
+                listing.entries.push(ListedEntry::unreadable(path));
+                continue;
+            };
+            let file = (stat.kind == Kind::File && stat.size > 0).then_some(stat);
+            let entry = LostEntry {
+                path,
+                attributes: Attributes { mtime: stat.mtime, owner: None, ..attributes },
+                uid: stat.uid,
+                gid: stat.gid,
+                body: if file.is_some() { logged } else { body },
+                kept: None,
+            };
+            listing.entries.push(ListedEntry { entry, file });
+        }
+        Ok(listing)
+    }
+
+    /// Keeps the changed and the busy files in `record`, and returns all entries.
+    pub(super) fn keep_files(self, folder: &Folder, record: &Dir) -> Vec<LostEntry> {
+        let busy_since = self.changed.secs.saturating_sub(BUSY_SECS);
+        let mut entries = Vec::new();
+        for (position, ListedEntry { mut entry, file }) in self.entries.into_iter().enumerate() {
+            if let Some(stat) = file
+                && (entry.body.is_none() || stat.mtime.secs >= busy_since)
+                && let Some((above, name)) = entry.path.split()
+                && let Ok(dir) = folder.dir(&above)
+            {
+                let keeper = if is_of_database(&dir, &name) { copy_file } else { link_file };
+                entry.kept = keeper(&dir, &name, record, &kept_name(position)).ok();
+            }
+            entries.push(entry);
+        }
+        entries
+    }
+}
+
+impl ListedEntry {
+    fn unreadable(path: RelPath) -> Self {
+        let attributes = Attributes::default();
+        let entry = LostEntry { path, attributes, uid: 0, gid: 0, body: None, kept: None };
+        Self { entry, file: None }
+    }
+}
+
+/// The paths and the metadata of a directory's entries, the last name first.
+type Children = Vec<(RelPath, Result<Stat, FolderError>)>;
+
+fn children(folder: &Folder, path: &RelPath) -> Result<Children, FolderError> {
+    let dir = folder.dir(path)?;
+    let mut names = dir.list()?.map(|it| Ok(it?.name)).collect::<Result<Vec<_>, FolderError>>()?;
+    names.sort_unstable();
+    Ok(names.iter().rev().map(|name| (path.join(name), dir.stat(name))).collect())
+}
+
+fn link_body(folder: &Folder, path: &RelPath) -> Option<Body> {
+    let (above, name) = path.split()?;
+    let (_, target) = folder.dir(&above).and_then(|dir| dir.read_link(&name)).ok()?;
+    Some(Body::Symlink { target })
+}
+
+/// Whether a file is an SQLite database, or its log or journal. These are copied, because the daemon neither rolls back
+/// nor updates a database that has a second name.
+fn is_of_database(dir: &Dir, name: &Name) -> bool {
+    dir.database(name).surely_exists() || dir.database_beside(name).surely_exists()
+}
+
+fn link_file(from: &Dir, name: &Name, to: &Dir, kept: &Name) -> Result<KeptFile, Box<dyn Error>> {
+    keep(from, name, to, kept)?;
+    let Stat { size, mtime, .. } = to.stat(kept)?;
+    Ok(KeptFile { size, mtime })
+}
+
+fn copy_file(from: &Dir, name: &Name, to: &Dir, kept: &Name) -> Result<KeptFile, Box<dyn Error>> {
+    let original = from.open_read(name)?;
+    let size = original.stat()?.size;
+    // The cluster's version of the file needs room too.
+    if free_bytes(to)? / 2 < size {
+        return Err("no room".into());
+    }
+    let target = to.create_new(kept)?;
+    if !target.clone_from(&original) {
+        copy(&original, &target, size).inspect_err(|_| drop(to.unlink(kept)))?;
+    }
+    Ok(KeptFile { size, mtime: target.stat()?.mtime })
+}

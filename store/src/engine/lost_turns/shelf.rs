@@ -1,0 +1,108 @@
+//! The directory with the records of lost turns.
+
+use std::error::Error;
+
+use super::recording::{DirectoryListing, EntryView};
+use crate::engine::fatal::Fatal;
+use crate::engine::writers::{directory, names, remove_tree};
+use crate::files::Index;
+use crate::folder::{Dir, Folder, FolderError, Found};
+use crate::lost_turns::{ENTRIES_FILE, TURN_FILE, turn_name};
+use crate::name::{Name, RelPath};
+use crate::services::LostTurn;
+use crate::state_file::{self, Survives};
+
+/// Its name in `discarded`.
+pub(in crate::engine) const PLACE: &str = "turns";
+/// The most records of one service. The oldest goes first.
+const TURNS_MAX: usize = 8;
+/// How long a record stays if the host has set nothing aside, so that no problem asks the admin to decide.
+const UNREPORTED_MS: u64 = 7 * 24 * 3_600_000;
+
+/// The records of all services.
+#[derive(Debug)]
+pub(in crate::engine) struct TurnShelf(Dir);
+
+impl TurnShelf {
+    /// Opens it in the directory `discarded`, and creates it if it is missing.
+    pub(in crate::engine) fn create(discarded: &Dir) -> Result<Self, FolderError> {
+        directory(discarded, &Name::made(PLACE.to_owned())).map(Self)
+    }
+
+    /// Opens it, if it exists.
+    pub(in crate::engine) fn open(discarded: &Dir) -> Found<Self> {
+        Found::from(discarded.open_dir(&Name::made(PLACE.to_owned()))).map(Self)
+    }
+
+    /// The complete records, the oldest first.
+    pub(in crate::engine) fn turns(&self) -> Result<Vec<LostTurn>, FolderError> {
+        let mut all = Vec::new();
+        for name in names(&self.0)? {
+            all.extend(self.turn(&name)?);
+        }
+        all.sort_by_key(|it| it.token);
+        Ok(all)
+    }
+
+    fn turn(&self, name: &Name) -> Result<Option<LostTurn>, FolderError> {
+        let record = Found::from(self.0.open_dir(name));
+        Ok(record.and_then(|it| state_file::read(&it, TURN_FILE)).known()?.flatten())
+    }
+
+    /// Records a directory of the folder as it is now. The inner error is one of this disk, and costs only the record.
+    pub(in crate::engine) fn record(
+        &self,
+        folder: &Folder,
+        lost: (&RelPath, Index),
+        wall_ms: u64,
+        view: &mut impl EntryView,
+    ) -> Result<Result<(), Box<dyn Error>>, Fatal> {
+        let (path, token) = lost;
+        // After a restart the log is applied again, but the directory may no longer be as it was left.
+        match self.turn(&turn_name(token)) {
+            Ok(None) => {}
+            known => return Ok(known.map(drop).map_err(Into::into)),
+        }
+        let listing = DirectoryListing::of(folder, path, view)?;
+        let changed_ms = u64::try_from(listing.changed.secs).unwrap_or(0).saturating_mul(1_000);
+        let turn = LostTurn { directory: path.clone(), token, changed_ms, recorded_ms: wall_ms };
+        Ok(self.write(folder, listing, &turn).inspect_err(|_| drop(self.remove(&turn))))
+    }
+
+    fn write(
+        &self,
+        folder: &Folder,
+        listing: DirectoryListing,
+        turn: &LostTurn,
+    ) -> Result<(), Box<dyn Error>> {
+        let mut former = self.turns()?;
+        former.retain(|it| it.directory == turn.directory);
+        for old in former.iter().rev().skip(TURNS_MAX - 1).chain([turn]) {
+            self.remove(old)?;
+        }
+        let record = directory(&self.0, &turn_name(turn.token))?;
+        let entries = listing.keep_files(folder, &record);
+        state_file::save(&record, ENTRIES_FILE, &entries, Survives::Outage)?;
+        state_file::save(&record, TURN_FILE, turn, Survives::Outage)?;
+        Ok(self.0.sync()?)
+    }
+
+    /// Removes a record, also an incomplete one.
+    pub(in crate::engine) fn remove(&self, turn: &LostTurn) -> Result<(), FolderError> {
+        match remove_tree(&self.0, &turn_name(turn.token), 1) {
+            Err(FolderError::Absent(_)) => Ok(()),
+            other => other,
+        }
+    }
+
+    /// Removes the records that are incomplete, or so old that nobody is going to ask for them.
+    pub(in crate::engine) fn expire(&self, wall_ms: u64) -> Result<(), FolderError> {
+        for name in names(&self.0)? {
+            let is_old = |it: LostTurn| wall_ms.saturating_sub(it.recorded_ms) >= UNREPORTED_MS;
+            if self.turn(&name)?.is_none_or(is_old) {
+                remove_tree(&self.0, &name, 1)?;
+            }
+        }
+        Ok(())
+    }
+}
