@@ -278,8 +278,8 @@ test-containers: $(BUILT) ## run the compose file and the Ansible role, and wipe
 test-manual: $(if $(PACKAGE),,build) ## run the guide and the manual's other transcripts on Debian containers (T=guide; RECORD=1 writes their output into the pages); needs root
 	RECORD=$(RECORD) tests/system/manual "$(DEB)" $(dir $(BIN))manual $(T)
 
-test-wordpress: $(if $(PACKAGE),,build) ## follow examples/wordpress/README.md on three Debian containers, and fail the writer under a visitor (ROUNDS=5 FAULTS=reboot); needs root
-	ROUNDS=$(ROUNDS) tests/system/wordpress "$(DEB)" $(dir $(BIN))wordpress $(FAULTS)
+test-wordpress: $(if $(PACKAGE),,build) ## follow examples/wordpress/README.md on three Debian containers, and live through a month of work and faults (SEED=1 DAYS=60 EVENTS=reboot); needs root
+	SEED=$(SEED) DAYS=$(DAYS) tests/system/wordpress "$(DEB)" $(dir $(BIN))wordpress $(EVENTS)
 
 test-wordpress-balanced: $(if $(PACKAGE),,build) ## follow examples/wordpress/balanced.md on four Debian containers under requests; needs root
 	tests/system/wordpress-balanced "$(DEB)" $(dir $(BIN))wordpress-balanced

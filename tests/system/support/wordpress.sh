@@ -4,6 +4,7 @@
 
 site=http://www.example.org
 html=/var/www/html
+key=/etc/nginx/tls/site.key # that of the site's certificate
 token=
 
 # Lets root reach the other web hosts by their names. Call it before the host starts: allow_ssh HOST
@@ -47,7 +48,7 @@ END
 
 # Installs the site on web1, and logs its admin in: make_site DATABASE_HOST
 make_site() {
-  on web1 env database="$1" bash -e <<'END'
+  on web1 env database="$1" site="$site" bash -e <<'END'
 cd /var/www/html
 rm index.nginx-debian.html
 cp -RL /usr/share/wordpress/. .
@@ -59,7 +60,7 @@ define('DB_HOST', 'DATABASE');
 define('DB_NAME', 'wordpress');
 define('DB_USER', 'wordpress');
 define('DB_PASSWORD', 'test');
-define('WP_HOME', 'http://www.example.org');
+define('WP_HOME', 'HOME_PAGE');
 define('WP_SITEURL', WP_HOME);
 define('WP_DEFAULT_THEME', 'twentytwentyone');
 define('WP_HTTP_BLOCK_EXTERNAL', true);
@@ -68,7 +69,7 @@ $table_prefix = 'wp_';
 defined('ABSPATH') || define('ABSPATH', __DIR__ . '/');
 require_once ABSPATH . 'wp-settings.php';
 PHP
-sed -i "s/DATABASE/$database/" wp-config.php
+sed -i "s/DATABASE/$database/; s,HOME_PAGE,$site," wp-config.php
 php -r 'imagejpeg(imagecreatetruecolor(800, 600), "/var/tmp/photo.jpg");'
 END
   fetch web1 "$site/wp-admin/install.php?step=2" -o /dev/null \
@@ -89,7 +90,7 @@ has_bytes() { fetch "$1" "$2" | cmp -s - "$3"; }
 # Fails if a visitor gets the source of wp-config.php, with or without the site's name: hides_config HOST
 hides_config() {
   local url answer
-  for url in "$site" "http://$(address "$1")" "${site/http/https}"; do
+  for url in {http,https}://{www.example.org,"$(address "$1")"}; do
     answer=$(fetch "$1" "$url/wp-config.php" --no-fail --insecure) || fail "$1 does not answer at $url"
     [[ $answer != *DB_PASSWORD* ]] || fail "$1 serves $url/wp-config.php as text"
   done
@@ -98,8 +99,8 @@ hides_config() {
 # Fails if another account than root can read the key of the certificate in any file: hides_key HOST
 hides_key() {
   local line account found
-  line=$(sed -n 5p "$work/web1/etc/nginx/tls/site.key")
-  on "$1" grep -qF -e "$line" /etc/nginx/tls/site.key || fail "$1 lacks the key"
+  line=$(on "$1" sed -n 3p "$key")
+  [[ $line ]] || fail "$1 lacks the key"
   for account in www-data nobody; do
     found=$(on "$1" runuser -u $account -- grep -rlsF -D skip -e "$line" /etc /home /opt /root /run /srv /tmp /var || true)
     [[ -z $found ]] || fail "$account reads the key on $1: $found"
@@ -118,11 +119,12 @@ run() {
   printf '%s# %s\n%s\n' "$1" "$2" "$printed" >>"$work/transcript"
 }
 
-# Runs the commands below a heading, with HOST in place of web1: follow HEADING [HOST]
+# Runs the commands below a heading, with the given hosts in place of web1, web2 and web3: follow HEADING [HOST...]
 follow() {
   local line host script where='' section
   step "$*"
-  section=$(sed -n "/^## $1\$/,/^## /p" "$page")
+  section=$(sed -En "/^###? $1\$/,/^###? /p" "$page" |
+    sed -E "s/web([123])/<host \1>/g; s/<host 1>/${2:-web1}/g; s/<host 2>/${3:-web2}/g; s/<host 3>/${4:-web3}/g")
   [[ $section == *'```'* ]] || fail "$page has no commands below '$1'"
   while IFS= read -ru 3 line; do
     if [[ $line =~ ^(web[1-3]|lb)#\ (.*) ]]; then
@@ -136,5 +138,5 @@ follow() {
       for host in $where; do run "$host" "$script"; done
       where=
     fi
-  done 3<<<"${section//web1/${2:-web1}}"
+  done 3<<<"$section"
 }
