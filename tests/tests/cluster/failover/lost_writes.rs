@@ -44,7 +44,7 @@ fn lose_writes(leave: impl FnOnce(&mut Cluster), come_back: impl FnOnce(&mut Clu
     let mut cluster = Cluster::start(3);
     let mut first = own(&cluster, 0, "--ttl 10 --max-pause 3s", SERVICE);
     work(&cluster, 0, SENT);
-    let second = own(&cluster, 1, "--ttl 60 --max-pause 10s", SERVICE);
+    let second = own(&cluster, 1, "--ttl 10 --max-pause 3s", SERVICE);
     await_service(&cluster, "node1", &["node2"]);
     export(&cluster, "early", 1, &["has no data of app from before a takeover"]);
     leave(&mut cluster);
