@@ -83,10 +83,12 @@ impl Addition {
         Ok(plan)
     }
 
-    /// The plain service of a further host has other data than the check is meant for.
+    /// The plain service of a further host has other data than the check is meant for. So has that of a new host whose
+    /// folder has the data from a backup.
     fn has_its_data(&self) -> bool {
         let writer = self.record.as_ref().and_then(|it| it.running());
-        self.role != Role::Further || writer.is_some_and(|it| it.node == self.status.node_id)
+        let brings_data = self.role != Role::Further && !self.is_restored;
+        brings_data || writer.is_some_and(|it| it.node == self.status.node_id)
     }
 
     fn runs_here(&self) -> Result<bool, CliError> {
