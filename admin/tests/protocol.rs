@@ -222,9 +222,26 @@ fn unfinished_lines_of_all_clients_together_are_bounded() {
         for stream in &mut streams {
             let _ = stream.write_all(&block);
         }
-        let refused = streams.into_iter().rev().take(1).map(read_all).next().unwrap();
-        assert!(refused.starts_with("ERROR busy: "), "{refused}");
-        assert!(exchange(address, b"STATUS\n").starts_with("OK"), "short requests always fit");
+        // The server reads its clients in any order, so any of them may be among those that fit.
+        let (sender, answers) = crossbeam_channel::unbounded();
+        std::thread::scope(|scope| {
+            for mut stream in &streams {
+                let sender = &sender;
+                scope.spawn(move || {
+                    let mut text = String::new();
+                    let _ = stream.read_to_string(&mut text);
+                    let _ = sender.send(text);
+                });
+            }
+            for refused in answers.iter().take(5) {
+                assert!(refused.starts_with("ERROR busy: "), "{refused}");
+            }
+            let status = exchange(address, b"STATUS\n");
+            assert!(status.starts_with("OK"), "short requests always fit");
+            for stream in &streams {
+                let _ = stream.shutdown(Shutdown::Both);
+            }
+        });
     });
 }
 
