@@ -33,7 +33,10 @@ event_plugins() { update_plugins; }
 
 event_packages() {
   local host
-  for host in "${standbys[@]}" "$writer"; do run "$host" 'dpkg -i /opt/updates/*.deb'; done
+  for host in "${standbys[@]}"; do run "$host" 'dpkg -i /opt/updates/*.deb'; done
+  follow 'Starting maintenance' "$writer"
+  run "$writer" 'dpkg -i /opt/updates/*.deb'
+  follow 'Ending maintenance' "$writer"
 }
 
 # Runs a line of the page's crontab on all hosts at once, as cron would on the day of the event: run_cron WORD
