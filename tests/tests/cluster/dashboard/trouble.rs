@@ -146,9 +146,10 @@ fn the_cuts_of_a_service_share_rows_and_a_pinned_one_lists_its_files() {
     (2..6).for_each(cut);
     cluster.await_content("app/rows", "5\n");
     let browser = open(port);
-    browser.await_text(" versions since");
+    browser.await_text(" changes since");
     let rows = texts(&browser, "#changes td.name");
-    assert_eq!(rows.iter().filter(|it| *it == "app/rows").count(), 1, "{rows:?}");
+    assert_eq!(rows.iter().filter(|it| *it == "Data of service app").count(), 1, "{rows:?}");
+    assert!(!rows.iter().any(|it| it.starts_with("app/")), "{rows:?}");
 
     // The undo of the edits leaves the cut between them alone.
     press(&browser, "Timeline");

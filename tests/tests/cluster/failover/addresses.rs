@@ -57,8 +57,9 @@ fn await_served(cluster: &Cluster, client: &Host, node: usize) {
             .await_that("an answer", |_| client.within(ask).is_ok_and(|it| it == node.to_string()));
     }
     assert_eq!(holders(cluster), [node]);
-    let brief = format!("Service app is up on node{} at 10.77.0.100 and fd77::100.", node + 1);
-    cluster.await_that(&brief, |it| it.pickbox(node, &["status"]).0.contains(&brief));
+    let brief = format!("Service app is up on node{} at 10.77.0.100", node + 1);
+    let is_brief = |line: &str| line.starts_with(&brief) && line.ends_with(" and fd77::100.");
+    cluster.await_that(&brief, |it| it.pickbox(node, &["status"]).0.lines().any(is_brief));
 }
 
 fn start() -> Option<(Cluster, Host)> {

@@ -1,6 +1,7 @@
 //! The former writer can export its directory as it left it, until the admin accepts the loss.
 
 use std::fs;
+use std::path::PathBuf;
 
 use pickbox_tests::cluster::Cluster;
 use rustix::process::Signal;
@@ -20,6 +21,8 @@ const SENT: &str = "mkdir dir gone; seq 100000 | tee table log >old-large
 /// A change of each kind. Only root can give a file away.
 const UNSENT: &str = "echo post >>log; rm -r deleted old-deleted gone; mv renamed new-name; mv dir new-dir
     chmod 600 private; chown 12:34 owned 2>/dev/null; mkdir -m 750 empty; ln -s log link; touch blank; echo new >upload";
+/// What the next writer changes.
+const LATER: &str = "echo later | tee -a table log old old-large >later; chmod 700 dir; rm private";
 
 /// All names, types, modes, owners, times, targets and contents below a directory.
 fn listing(cluster: &Cluster, directory: &str) -> String {
@@ -54,11 +57,6 @@ fn lose_writes(leave: impl FnOnce(&mut Cluster), come_back: impl FnOnce(&mut Clu
     first.wait().unwrap();
     finish(start(&cluster, 0, &format!(r#"cd "$F/app"; {UNSENT}"#)), 0, "");
     let left = listing(&cluster, "$F/app");
-    work(
-        &cluster,
-        1,
-        "echo later | tee -a table log old old-large >later; chmod 700 dir; rm private",
-    );
     come_back(&mut cluster);
     cluster.await_that("the problem", |it| has_problem(it, 1) == Some(true));
     cluster.await_converged();
@@ -73,7 +71,11 @@ fn lose_writes(leave: impl FnOnce(&mut Cluster), come_back: impl FnOnce(&mut Clu
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_host_that_was_dead_exports_its_directory_as_it_left_it_until_the_loss_is_accepted() {
-    let cluster = lose_writes(|it| it.kill(0), |it| it.restart(0));
+    let come_back = |cluster: &mut Cluster| {
+        work(cluster, 1, LATER);
+        cluster.restart(0);
+    };
+    let cluster = lose_writes(|it| it.kill(0), come_back);
     cluster.assert_prints(1, &["approve", "app", "--lost"], 0, &["nothing was deleted"]);
     assert_eq!(has_problem(&cluster, 0), Some(true));
     cluster.assert_prints(0, &["approve", "app", "--lost"], 0, &["are deleted on node1"]);
@@ -84,11 +86,16 @@ fn a_host_that_was_dead_exports_its_directory_as_it_left_it_until_the_loss_is_ac
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_host_that_was_frozen_exports_it_too_and_fails_once_a_kept_file_is_overwritten() {
-    let cluster = lose_writes(|it| it.daemon(0).freeze(), |it| it.daemon(0).signal(Signal::CONT));
-    let mut sets = fs::read_dir(cluster.daemon(0).state.join("discarded/writer")).unwrap();
-    // This is a second name of the file in the record.
-    let log =
-        sets.find_map(|it| Some(it.unwrap().path().join("files/app/log")).filter(|it| it.exists()));
+    // Cuts can stall beside a frozen daemon ("Rare cases with cuts" in the manual), so it continues first.
+    let come_back = |cluster: &mut Cluster| {
+        cluster.daemon(0).signal(Signal::CONT);
+        work(cluster, 1, LATER);
+    };
+    let cluster = lose_writes(|it| it.daemon(0).freeze(), come_back);
+    let mut records = fs::read_dir(cluster.daemon(0).state.join("discarded/turns")).unwrap();
+    let kept = fs::read_dir(records.next().unwrap().unwrap().path()).unwrap();
+    let is_log = |path: &PathBuf| fs::read(path).unwrap().ends_with(b"100000\npost\n");
+    let log = kept.map(|it| it.unwrap().path()).find(is_log);
     fs::write(log.unwrap(), "spoilt").unwrap();
     export(&cluster, "partial", 1, &["content is gone: app/log", "cannot be had whole"]);
     assert!(!cluster.root().join("partial/log").exists());
