@@ -6,6 +6,7 @@
 # The most that a crash may lose: docs/reference/failover.md.
 crash_loses_ms=15000
 upload_limit_mb=2
+admin_home=/root
 
 # The admin's work
 
@@ -108,7 +109,7 @@ event_lost_writes() {
   plug_in "$former"
   within 120 status_says 'export wordpress --lost'
   follow 'Getting lost writes' "$writer" "$writer" "$former"
-  on "$former" grep -q "late-$day" /root/lost.sql || fail "the second database lacks the lost post"
+  on "$former" grep -q "late-$day" "$admin_home/lost.sql" || fail "the second database lacks the lost post"
   on "$former" test -s "/var/lib/lost/var-www-html/wp-content/uploads/late-$day" || fail "the export lacks the lost upload"
   accept_loss "$former"
 }
@@ -127,12 +128,12 @@ event_backup() {
   may_mail=yes
   follow 'Taking a backup' "$writer"
   rm -rf "$work/vault"
-  mv "$work/$writer/root/backup" "$work/vault"
+  mv "$work/$writer$admin_home/backup" "$work/vault"
   for host in "${webs[@]}"; do destroy_host "$host"; done
   for host in "${webs[@]}"; do make_host "$host"; done
-  cp -a "$work/vault" "$work/web1/root/backup"
+  cp -a "$work/vault" "$work/web1$admin_home/backup"
   follow 'Restoring on new hosts'
-  rm -r "$work/web1/root/backup"
+  rm -r "$work/web1$admin_home/backup"
   add_standbys
 }
 

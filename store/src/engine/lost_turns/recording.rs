@@ -5,7 +5,7 @@ use std::error::Error;
 use crate::contents::live_file::copy;
 use crate::engine::fatal::Fatal;
 use crate::engine::writers::keep;
-use crate::folder::{Dir, Folder, FolderError, Kind, Stat, free_bytes};
+use crate::folder::{Dir, Folder, FolderError, Found, Kind, Stat, free_bytes};
 use crate::lost_turns::{KeptFile, LostEntry, empty_file, kept_name};
 use crate::name::{Name, RelPath};
 use crate::record::{Attributes, Body};
@@ -51,9 +51,9 @@ impl DirectoryListing {
         view: &mut impl EntryView,
     ) -> Result<Self, Fatal> {
         let mut listing = Self { entries: Vec::new(), changed: Time::default() };
-        let mut waiting = vec![(top.clone(), folder.dir(top).and_then(|it| it.stat_self()))];
+        let mut waiting = vec![(top.clone(), folder.look(top))];
         while let Some((path, stat)) = waiting.pop() {
-            let Ok(stat) = stat else {
+            let Some(stat) = stat.present() else {
                 listing.entries.push(ListedEntry::unreadable(path));
                 continue;
             };
@@ -115,13 +115,13 @@ impl ListedEntry {
 }
 
 /// The paths and the metadata of a directory's entries, the last name first.
-type Children = Vec<(RelPath, Result<Stat, FolderError>)>;
+type Children = Vec<(RelPath, Found<Stat>)>;
 
 fn children(folder: &Folder, path: &RelPath) -> Result<Children, FolderError> {
     let dir = folder.dir(path)?;
     let mut names = dir.list()?.map(|it| Ok(it?.name)).collect::<Result<Vec<_>, FolderError>>()?;
     names.sort_unstable();
-    Ok(names.iter().rev().map(|name| (path.join(name), dir.stat(name))).collect())
+    Ok(names.iter().rev().map(|name| (path.join(name), dir.look(name))).collect())
 }
 
 fn link_body(folder: &Folder, path: &RelPath) -> Option<Body> {
