@@ -150,25 +150,6 @@ impl File {
         Ok(())
     }
 
-    /// Writes all of the bytes. Whole pages of zeros become holes if the file system supports them. Zeros do not
-    /// extend the file.
-    ///
-    /// # Errors
-    /// As [`Self::write_all_at`].
-    pub fn write_sparse_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        let (mut rest, mut at) = (bytes, offset);
-        while !rest.is_empty() {
-            let run = next_run(rest, at);
-            let (now, later) = rest.split_at(run.bytes.min(rest.len()));
-            let length = u64::try_from(now.len()).unwrap_or(0);
-            if run.filling == Filling::Bytes || self.handle.punch_hole(at, length).is_err() {
-                self.write_all_at(now, at)?;
-            }
-            (rest, at) = (later, at + length);
-        }
-        Ok(())
-    }
-
     /// Waits until its bytes are on the disk.
     ///
     /// # Errors
@@ -264,54 +245,3 @@ const LONG_READ_BYTES: usize = 256 * 1024;
 const SPARSE_BYTES_MIN: u64 = 8 * 1024 * 1024;
 /// The unit in which file systems allocate space.
 pub(super) const PAGE_BYTES: usize = 4096;
-
-/// The kind of a run of bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Filling {
-    /// Pages of which only zeros are written.
-    Zeros,
-    Bytes,
-}
-
-/// The first bytes of a buffer that are all written in the same way.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Run {
-    filling: Filling,
-    bytes: usize,
-}
-
-/// The first run of bytes to be written at `offset`; it has at least one byte.
-fn next_run(bytes: &[u8], offset: u64) -> Run {
-    let into = usize::try_from(offset).map_or(1, |offset| offset % PAGE_BYTES);
-    // Zeros in a part of a page count too, or each edge between two writes would fill a page of a hole.
-    let filling = |page: &[u8]| {
-        if [0; PAGE_BYTES].starts_with(page) { Filling::Zeros } else { Filling::Bytes }
-    };
-    let (first, rest) = bytes.split_at(bytes.len().min(PAGE_BYTES - into));
-    let pages = rest.chunks(PAGE_BYTES);
-    let kind = filling(first);
-    let more = pages.take_while(|page| filling(page) == kind).map(<[u8]>::len);
-    Run { filling: kind, bytes: first.len() + more.sum::<usize>() }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn runs_are_whole_pages_of_the_file() {
-        let run = |filling, bytes| Run { filling, bytes };
-        let (zeros, page) = (vec![0; 3 * PAGE_BYTES], PAGE_BYTES);
-        assert_eq!(next_run(&zeros, 0), run(Filling::Zeros, 3 * page));
-        assert_eq!(next_run(&zeros, 8192), run(Filling::Zeros, 3 * page));
-        assert_eq!(next_run(&zeros, 100), run(Filling::Zeros, 3 * page));
-        assert_eq!(next_run(&zeros[..page - 1], 0), run(Filling::Zeros, page - 1));
-        let mut mixed = zeros;
-        mixed[2 * page] = 1;
-        assert_eq!(next_run(&mixed, 0), run(Filling::Zeros, 2 * page));
-        mixed[0] = 1;
-        assert_eq!(next_run(&mixed, 100), run(Filling::Bytes, page - 100), "up to the next page");
-        assert_eq!(next_run(&mixed, 0), run(Filling::Bytes, page));
-        assert_eq!(next_run(&[7], 0), run(Filling::Bytes, 1));
-    }
-}

@@ -53,6 +53,7 @@ mod rename_fallback;
 pub mod simulated;
 mod socket;
 mod space;
+mod sparse;
 mod sqlite;
 mod stat;
 #[cfg(test)]

@@ -1,0 +1,177 @@
+//! Writes a file so that its long runs of zeros become holes.
+//!
+//! A database allocates its files ahead, and then relies on being able to overwrite a page on a full disk. If the zeros
+//! inside a page were a hole, that write would stop halfway and tear the page. So holes are made only in whole, aligned
+//! *spans*, each of which is as large as the largest page of InnoDB, PostgreSQL and SQLite.
+
+use std::io;
+use std::ops::Range;
+
+use rustix::io::Errno;
+
+use super::File;
+use super::file::PAGE_BYTES;
+
+/// The unit of holes. A span is either one hole, or has all its space on the disk.
+const SPAN_BYTES: u64 = 64 * 1024;
+
+impl File {
+    /// Writes all of the bytes. Aligned spans of 64 KiB that have only zeros become holes, if the file system supports
+    /// that. A hole does not extend the file.
+    ///
+    /// # Errors
+    /// As [`Self::write_all_at`].
+    pub fn write_sparse_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        let mut rest = bytes;
+        let mut start = offset;
+        while !rest.is_empty() {
+            let run = next_run(rest, start);
+            let (run_bytes, later) = rest.split_at(run.length);
+            let range = start..start + u64::try_from(run.length).unwrap_or_default();
+            start = range.end;
+            rest = later;
+
+            let spans = whole_spans(&range);
+            let is_hole = run.filling == Filling::Zeros
+                && self.has_zeros_in(spans.start..range.start)
+                && self.has_zeros_in(range.end..spans.end)
+                && self.handle.punch_hole(spans.start, spans.end - spans.start).is_ok();
+            if !is_hole {
+                self.write_all_at(run_bytes, range.start)?;
+                self.allocate_around(&range)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the file has only zeros in this part of a span. Bytes beyond its end count as zeros.
+    fn has_zeros_in(&self, range: Range<u64>) -> bool {
+        let mut present = vec![0; usize::try_from(range.end - range.start).unwrap_or_default()];
+        self.read_some_at(&mut present, range.start).is_ok() && is_zeros(&present)
+    }
+
+    /// Gives the rest of their spans to bytes that may have been written into a hole.
+    fn allocate_around(&self, written: &Range<u64>) -> io::Result<()> {
+        let spans = whole_spans(written);
+        if spans == *written {
+            return Ok(());
+        }
+        let Ok((size, allocated)) = self.handle.size_and_allocation() else { return Ok(()) };
+        // Most files have no holes, and on Btrfs each reservation waits for the disk.
+        if allocated >= size {
+            return Ok(());
+        }
+        let edges = [spans.start..written.start, written.end..spans.end.min(size)];
+        for edge in edges.into_iter().filter(|edge| !edge.is_empty()) {
+            match self.reserve_ahead(edge.start, edge.end - edge.start) {
+                Ok(()) | Err(Errno::OPNOTSUPP) => {}
+                Err(errno) => return Err(errno.into()),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The smallest range of whole spans that contains this one.
+fn whole_spans(range: &Range<u64>) -> Range<u64> {
+    range.start - range.start % SPAN_BYTES..range.end.next_multiple_of(SPAN_BYTES)
+}
+
+fn is_zeros(bytes: &[u8]) -> bool {
+    bytes.chunks(PAGE_BYTES).all(|page| [0; PAGE_BYTES].starts_with(page))
+}
+
+/// What a write puts into a span.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Filling {
+    Zeros,
+    Data,
+}
+
+/// The first bytes of a buffer that are all written in the same way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Run {
+    filling: Filling,
+    length: usize,
+}
+
+/// The first run of bytes that are to be written at `offset`. It has at least one byte.
+///
+/// Zeros in a part of a span are a run of their own, since the rest of that span decides whether they become a hole.
+fn next_run(bytes: &[u8], offset: u64) -> Run {
+    let span_length = usize::try_from(SPAN_BYTES).unwrap_or(usize::MAX);
+    let room = usize::try_from(SPAN_BYTES - offset % SPAN_BYTES).unwrap_or(usize::MAX);
+    let (first, rest) = bytes.split_at(bytes.len().min(room));
+    let later_spans = rest.chunks(span_length);
+    if !is_zeros(first) {
+        let more: usize = later_spans.take_while(|span| !is_zeros(span)).map(<[u8]>::len).sum();
+        return Run { filling: Filling::Data, length: first.len() + more };
+    }
+    let is_whole_hole = |span: &&[u8]| span.len() == span_length && is_zeros(span);
+    let more: usize = if first.len() == span_length {
+        later_spans.take_while(is_whole_hole).map(<[u8]>::len).sum()
+    } else {
+        0
+    };
+    Run { filling: Filling::Zeros, length: first.len() + more }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::unix::fs::{FileExt, MetadataExt};
+
+    use pickbox_types::name::Name;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::Folder;
+
+    const SPAN: usize = 64 * 1024;
+    const SIZE: usize = 16 * SPAN + 5_000;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(64))]
+
+        #[test]
+        fn a_span_with_data_can_be_overwritten_without_more_space_and_any_other_is_a_hole(
+            places in prop::collection::vec(0..SIZE, 0..6),
+            piece_length in 3_000..300_000_usize,
+            is_backwards: bool,
+            is_reserved: bool,
+        ) {
+            let mut content = vec![0; SIZE];
+            for place in &places {
+                content[*place] = 1;
+            }
+            let home = tempfile::tempdir().unwrap();
+            let folder = Folder::open(home.path()).unwrap();
+            let file = folder.root().create_new(&Name::new("table").unwrap()).unwrap();
+            let size = u64::try_from(SIZE).unwrap();
+            if is_reserved { file.reserve(0, size) } else { file.resize(size) }.unwrap();
+            let mut pieces: Vec<_> = content.chunks(piece_length).enumerate().collect();
+            if is_backwards {
+                pieces.reverse();
+            }
+            for (number, piece) in pieces {
+                file.write_sparse_at(piece, (number * piece_length).try_into().unwrap()).unwrap();
+            }
+            let path = home.path().join("table");
+            prop_assert!(fs::read(&path).unwrap() == content);
+
+            let program = fs::OpenOptions::new().write(true).open(&path).unwrap();
+            let allocated = || usize::try_from(program.metadata().unwrap().blocks() * 512).unwrap();
+            let before = allocated();
+            let mut data_bytes = 0;
+            for (number, span) in content.chunks(SPAN).enumerate() {
+                if !is_zeros(span) {
+                    program.write_all_at(span, (number * SPAN).try_into().unwrap()).unwrap();
+                    data_bytes += span.len();
+                }
+            }
+            prop_assert_eq!(allocated(), before);
+            // The last page is rounded up, and the file system may need a page for its list of extents.
+            prop_assert!(before <= data_bytes + 2 * PAGE_BYTES, "{before} bytes for {data_bytes}");
+        }
+    }
+}
