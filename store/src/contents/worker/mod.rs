@@ -15,6 +15,7 @@ mod jobs;
 mod lists;
 mod pacer;
 pub mod patch_exchange;
+mod patch_inquiry;
 mod patch_jobs;
 mod patches;
 mod peer_queues;
@@ -507,6 +508,7 @@ impl ContentWorker {
         let with_events = with_events.into_iter().filter(|_| !self.has_event_backlog());
         with_events
             .chain([self.machine.deadline(), self.send_deadline(), self.remnants.deadline()])
+            .chain([self.patches.deadline()])
             .flatten()
             .fold(self.upkeep.due, Duration::min)
     }

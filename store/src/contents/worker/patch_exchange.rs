@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use pickbox_raft::core::ids::NodeId;
 
+use super::patch_inquiry::{Inquiry, InquiryStep};
 use super::patch_jobs::{JobDone, Length, PatchJobs};
 use crate::background::DeferredJobs;
 use crate::content_id::ContentId;
@@ -23,8 +24,6 @@ use crate::folder::{Dir, File, Folder, FolderError};
 use crate::name::{Name, RelPath};
 use crate::patches::{Header, Hold, PatchError, PatchStore, Scratch, Summary};
 
-/// How long a peer may take to make a patch. It answers in any case, unless it has had to drop its messages.
-const ANSWER_WAIT: Duration = Duration::from_mins(2);
 /// A patch for a peer is kept for so long after its last use.
 const MADE_KEPT: Duration = Duration::from_mins(1);
 /// With so many long jobs waiting, peers have to ask elsewhere.
@@ -104,8 +103,7 @@ struct CatchUp {
     /// Keeps the basis.
     hold: Option<Hold>,
     summary: Summary,
-    /// The peers that were asked, the present one last.
-    asked: Vec<NodeId>,
+    inquiry: Inquiry,
     stage: Stage,
 }
 
@@ -113,11 +111,8 @@ struct CatchUp {
 enum Stage {
     /// A job is under way.
     Working,
-    /// The next peer has to be asked.
-    Open,
-    Asked {
-        until: Duration,
-    },
+    /// The peers are being asked for a patch.
+    Asking,
     /// This patch.
     Fetching(ContentId),
 }
@@ -127,6 +122,8 @@ enum Stage {
 struct Hint {
     path: Option<RelPath>,
     basis: Option<ContentId>,
+    /// The peer whose offer builds on the wanted version.
+    source: Option<NodeId>,
 }
 
 /// See the module.
@@ -209,6 +206,12 @@ impl PatchExchange {
         std::mem::take(&mut self.effects)
     }
 
+    /// When [`Self::advance`] has to be called, even if nothing happens.
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        let asking = self.catch_ups.values().filter(|round| round.stage == Stage::Asking);
+        asking.filter_map(|round| round.inquiry.deadline()).min()
+    }
+
     /// Lets go of what is no longer needed, and begins the repair of damaged patches.
     pub fn keep_up(&mut self, transfers: &impl PatchTransfers, now: Duration) {
         self.held.retain(|patch, _| transfers.is_staged(*patch));
@@ -221,7 +224,7 @@ impl PatchExchange {
 
     fn repair(&mut self) {
         for (version, basis) in self.store.damaged() {
-            self.catch_up((version, 0), Hint { path: None, basis });
+            self.catch_up(version, 0, Hint { basis, ..Hint::default() });
         }
     }
 
@@ -240,7 +243,7 @@ impl PatchExchange {
 
     /// The engine wants a version for the file at this path, which has the content `basis` here.
     pub fn hint(&mut self, version: ContentId, path: RelPath, basis: Option<ContentId>) {
-        self.hints.insert(version, Hint { path: Some(path), basis });
+        self.hints.insert(version, Hint { path: Some(path), basis, source: None });
     }
 
     /// The engine wants a version that is named by a tree.
@@ -259,13 +262,17 @@ impl PatchExchange {
                 self.make(from, Summary { basis, sums: payload.to_vec() }, version);
             }
             Message::PatchIs { version, patch } => {
-                let is_awaited = |it: &&mut CatchUp| {
-                    matches!(it.stage, Stage::Asked { .. }) && it.asked.last() == Some(&from)
-                };
-                let Some(catch_up) = self.catch_ups.get_mut(&version).filter(is_awaited) else {
+                let Some(catch_up) = self.catch_ups.get_mut(&version) else { return };
+                if catch_up.stage != Stage::Asking {
+                    // Another peer was quicker. If its patch fails, this one is asked again.
+                    return catch_up.inquiry.withdraw(from);
+                }
+                if !catch_up.inquiry.answered(from) {
                     return;
-                };
-                catch_up.stage = patch.map_or(Stage::Open, |(content, _)| Stage::Fetching(content));
+                }
+                if let Some((content, _)) = patch {
+                    catch_up.stage = Stage::Fetching(content);
+                }
                 let form = FetchForm::Staged;
                 let fetch = patch.map(|(content, size)| ContentCommand::Fetch {
                     content,
@@ -282,11 +289,7 @@ impl PatchExchange {
     /// Requests to a peer may be lost.
     pub fn reconnected(&mut self, peer: NodeId) {
         for catch_up in self.catch_ups.values_mut() {
-            if matches!(catch_up.stage, Stage::Asked { .. })
-                && catch_up.asked.pop_if(|it| *it == peer).is_some()
-            {
-                catch_up.stage = Stage::Open;
-            }
+            catch_up.inquiry.withdraw(peer);
         }
     }
 
@@ -311,7 +314,7 @@ impl PatchExchange {
         let is_here = matches!(event, ContentEvent::Fetched(_))
             && staged_name(patch)
                 .is_some_and(|it| file.dir.rename_no_replace(&it, &file.dir, &file.name).is_ok());
-        catch_up.stage = if is_here { Stage::Working } else { Stage::Open };
+        catch_up.stage = if is_here { Stage::Working } else { Stage::Asking };
         if is_here {
             self.jobs.add(Length::Long, move || {
                 JobDone::CaughtUp(version, store.accept((&file.dir, &file.name), version))
@@ -394,10 +397,14 @@ impl PatchExchange {
             }
             // It is on its way, unless the two wait for each other: a file can return to its former bytes.
             Some(former) if self.arrivals.range(..key).any(|(_, it)| it.version == former) => {}
-            Some(former) => self.catch_up(
-                (former, header.size),
-                Hint { path: transfers.pulled_path(key).cloned(), basis: None },
-            ),
+            Some(former) => {
+                let source = match key {
+                    PullKey::Offer { origin, .. } => Some(origin),
+                    PullKey::Content(_) | PullKey::Own(_) => None,
+                };
+                let hint = Hint { path: transfers.pulled_path(key).cloned(), basis: None, source };
+                self.catch_up(former, header.size, hint);
+            }
         }
     }
 
@@ -424,16 +431,21 @@ impl PatchExchange {
             None if is_arriving => {}
             None => {
                 let (size, hint) = (wish.size, self.hints.get(&version).cloned());
-                self.catch_up((version, size), hint.unwrap_or_default());
+                self.catch_up(version, size, hint.unwrap_or_default());
             }
         }
     }
 
     /// Begins to catch up with a version of about this size, unless a round for its file is under way.
-    fn catch_up(&mut self, (version, size): (ContentId, u64), Hint { path, basis }: Hint) {
-        if self.catch_ups.contains_key(&version)
-            || path.is_some() && self.catch_ups.values().any(|it| it.path == path)
-        {
+    fn catch_up(&mut self, version: ContentId, size: u64, hint: Hint) {
+        let Hint { path, basis, source } = hint;
+        let is_in_the_way = |round: &CatchUp| {
+            // A round that the source could not serve may be waiting for a peer that hangs.
+            let is_stuck = round.stage == Stage::Asking
+                && source.is_some_and(|peer| round.inquiry.is_done_with(peer));
+            path.is_some() && round.path == path && !is_stuck
+        };
+        if self.catch_ups.contains_key(&version) || self.catch_ups.values().any(is_in_the_way) {
             return;
         }
         let newest = path.as_ref().and_then(|it| self.newest.get(it)).copied();
@@ -449,32 +461,27 @@ impl PatchExchange {
                 hold.as_ref().and_then(|it| store.summary(it.version, (version, size)).ok());
             JobDone::Summed(version, hold, summary.unwrap_or_default())
         });
-        let (summary, asked) = (Summary::default(), Vec::new());
+        let summary = Summary::default();
+        let inquiry = Inquiry::new(size, source);
         self.catch_ups.insert(
             version,
-            CatchUp { path, size, hold: None, summary, asked, stage: Stage::Working },
+            CatchUp { path, size, hold: None, summary, inquiry, stage: Stage::Working },
         );
     }
 
     fn advance_catch_up(&mut self, version: ContentId, peers: &[NodeId], now: Duration) {
         let Some(catch_up) = self.catch_ups.get_mut(&version) else { return };
-        match catch_up.stage {
-            Stage::Working | Stage::Fetching(_) => return,
-            Stage::Asked { until }
-                if now < until && catch_up.asked.last().is_some_and(|it| peers.contains(it)) =>
-            {
-                return;
-            }
-            Stage::Open | Stage::Asked { .. } => {}
+        if catch_up.stage != Stage::Asking {
+            return;
         }
         if self.store.has(version) {
             return self.end_catch_up(version, Ok(()));
         }
-        let Some(&peer) = peers.iter().find(|it| !catch_up.asked.contains(it)) else {
-            return self.end_catch_up(version, Err(PatchError::Lacking));
+        let peer = match catch_up.inquiry.next_step(peers, now) {
+            InquiryStep::Ask(peer) => peer,
+            InquiryStep::Wait => return,
+            InquiryStep::GiveUp => return self.end_catch_up(version, Err(PatchError::Lacking)),
         };
-        catch_up.asked.push(peer);
-        catch_up.stage = Stage::Asked { until: now + ANSWER_WAIT };
         let Summary { basis, sums } = catch_up.summary.clone();
         self.effects.push(PatchEffect::Send(peer, Message::GetPatch { basis, version }, sums));
     }
@@ -522,11 +529,11 @@ impl PatchExchange {
             JobDone::Summed(version, hold, summary) => {
                 if let Some(catch_up) = self.catch_ups.get_mut(&version) {
                     (catch_up.hold, catch_up.summary, catch_up.stage) =
-                        (hold, summary, Stage::Open);
+                        (hold, summary, Stage::Asking);
                 }
             }
             JobDone::CaughtUp(version, Err(PatchError::Damaged)) => {
-                self.catch_ups.entry(version).and_modify(|it| it.stage = Stage::Open);
+                self.catch_ups.entry(version).and_modify(|it| it.stage = Stage::Asking);
             }
             JobDone::CaughtUp(version, result) => {
                 let is_sound = result.is_ok();

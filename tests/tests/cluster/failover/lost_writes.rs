@@ -86,10 +86,9 @@ fn a_host_that_was_dead_exports_its_directory_as_it_left_it_until_the_loss_is_ac
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_host_that_was_frozen_exports_it_too_and_fails_once_a_kept_file_is_overwritten() {
-    // Cuts can stall beside a frozen daemon ("Rare cases with cuts" in the manual), so it continues first.
     let come_back = |cluster: &mut Cluster| {
-        cluster.daemon(0).signal(Signal::CONT);
         work(cluster, 1, LATER);
+        cluster.daemon(0).signal(Signal::CONT);
     };
     let cluster = lose_writes(|it| it.daemon(0).freeze(), come_back);
     let mut records = fs::read_dir(cluster.daemon(0).state.join("discarded/turns")).unwrap();

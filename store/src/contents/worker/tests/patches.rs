@@ -9,6 +9,7 @@ use pickbox_raft::core::ids::Index;
 use super::rig::{Cluster, name};
 use crate::content_id::ContentId;
 use crate::contents::chunks::tests::noise;
+use crate::contents::machine::STALL;
 use crate::contents::{
     ContentCommand, ContentEvent, CutCopy, FetchForm, OfferedFile, Reading, Ticket,
 };
@@ -114,6 +115,24 @@ fn a_host_that_was_away_fetches_only_the_blocks_that_differ() {
     table.cluster.start(3);
     assert!(table.fetch(3, FetchForm::Staged) < SMALL_BYTES);
     assert!(table.cluster.staged(3, tree_id(&table.bytes)) == Some(table.bytes));
+}
+
+#[test]
+fn a_peer_that_hangs_does_not_hold_up_the_catching_up() {
+    let mut table = Table::new();
+    table.cluster.kill(3);
+    table.cut();
+    table.cluster.start(3);
+    // It keeps its connection and its inbox, and takes no more turns.
+    let _frozen = table.cluster.nodes.remove(&1);
+    let content = tree_id(&table.bytes);
+    let size = SIZE.try_into().unwrap();
+    let form = FetchForm::StagedOrPatches;
+    table.cluster.command(3, ContentCommand::Fetch { content, size, from: vec![], form });
+    let began = table.cluster.nodes[&3].worker.test_time;
+    table.cluster.run_until(|cluster| store(cluster, 3).has(content));
+    let waited = table.cluster.nodes[&3].worker.test_time.saturating_sub(began);
+    assert!(waited < 3 * STALL, "{waited:?} on the clock of the test");
 }
 
 #[test]

@@ -275,7 +275,8 @@ impl Cluster {
                         .filter(|event| !matches!(event, ContentEvent::Transfers(..))),
                 );
             }
-            if !worked && self.net().inboxes.values().all(Sender::is_empty) {
+            let has_mail = |id: &u64| !self.net().inboxes[&node(*id)].is_empty();
+            if !worked && !self.nodes.keys().any(has_mail) {
                 return false;
             }
         }
