@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use pickbox_host::Host;
 use pickbox_host::exit::CliError;
+use pickbox_host::installed::service_layout::{ServiceLayout, data_paths};
 use pickbox_store::services::HostTrouble;
 
 use super::definition::{Definition, Manner, PULLS_IN};
@@ -106,9 +107,19 @@ impl Member {
     }
 
     /// The service of Pickbox that has it already, if that is not the one with the unit `own`.
-    #[must_use]
-    pub fn other_service(&self, host: &Host<'_>, own: &str) -> Option<String> {
-        other_service(host, &self.definition, own)
+    ///
+    /// A service that has only pulled it in does not count. The admin never named it there, and that service lets it
+    /// go as soon as it has the drop-in file of another one.
+    ///
+    /// # Errors
+    /// If systemd does not answer.
+    pub fn other_service(&self, host: &Host<'_>, own: &str) -> Result<Option<String>, CliError> {
+        let Some(keeper) = other_service(host, &self.definition, own) else { return Ok(None) };
+        let keeper_unit = format!("{keeper}.service");
+        let named = ServiceLayout::read(host, &keeper).units(&keeper_unit);
+        let members = Members::find(host, &keeper_unit, &named, &data_paths(host, &keeper))?;
+        let pulled_in = members.units(|member| member.role == Role::PulledIn);
+        Ok((!pulled_in.contains(&self.unit.as_str())).then_some(keeper))
     }
 }
 

@@ -36,7 +36,7 @@ impl CheckedUnits {
         let mut checked = Self::default();
         for (unit, found) in named.iter().zip(host.units(&named, PROPERTIES)?) {
             let member = members.all.iter().find(|it| it.unit == *unit);
-            let keeper = member.and_then(|it| it.other_service(host, own));
+            let keeper = member.map_or(Ok(None), |it| it.other_service(host, own))?;
             let why = objection(unit, &found, runs)
                 .or_else(|| {
                     keeper
