@@ -276,12 +276,15 @@ impl Engine {
         if !some.may_be(|names| names.iter().any(|it| !lacks_contents(it))) {
             return None;
         }
+        let place = self.set_aside_path();
+        let place = place.display();
+        let remedy = match self.lost_turn_advice() {
+            Some(advice) => format!("{advice}. The single files are in {place} there"),
+            None => format!(": copy what you need from {place} there, then delete it"),
+        };
         let text = format!(
-            "changes on {} were set aside, because another host is the writer of their directory: copy what you need \
-             from {} there, then delete it{}",
-            self.name,
-            self.set_aside_path().display(),
-            self.lost_turn_advice().unwrap_or_default()
+            "changes on {} were set aside, because another host is the writer of their directory{remedy}",
+            self.name
         );
         Some(Alarm::new(ProblemKind::SetAside, text))
     }
