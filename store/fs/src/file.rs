@@ -69,7 +69,7 @@ impl File {
     }
 
     /// The length of the hole from `offset` on, if the file is sparse.
-    fn hole_at(&self, offset: u64) -> Option<u64> {
+    pub(super) fn hole_at(&self, offset: u64) -> Option<u64> {
         let (size, _) = self.sparse_sizes()?;
         match self.handle.next_data(offset) {
             // The file may have been truncated in between.

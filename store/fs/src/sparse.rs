@@ -46,7 +46,12 @@ impl File {
 
     /// Whether the file has only zeros in this part of a span. Bytes beyond its end count as zeros.
     fn has_zeros_in(&self, range: Range<u64>) -> bool {
-        let mut present = vec![0; usize::try_from(range.end - range.start).unwrap_or_default()];
+        let length = range.end - range.start;
+        // Reading a hole would fill the page cache with its zeros.
+        if length == 0 || self.hole_at(range.start).is_some_and(|hole| hole >= length) {
+            return true;
+        }
+        let mut present = vec![0; usize::try_from(length).unwrap_or_default()];
         self.read_some_at(&mut present, range.start).is_ok() && is_zeros(&present)
     }
 
