@@ -172,8 +172,10 @@ impl Voice {
         let has_conflict =
             seen.conflicts > reported.conflicts && self.more_conflicts >= Some(patience);
         let is_mine = |host: &String| host == me || !seen.other_hosts.contains(host);
-        let is_over = reported.opened_by.as_ref().is_some_and(is_mine)
-            && self.well >= Some(self.quiet_time / CLEAR_PART);
+        // No alert follows the all-clear, so it should not leave the admin with "the service is starting".
+        let well_for = if seen.awaits_takeover { patience } else { self.quiet_time / CLEAR_PART };
+        let is_over =
+            reported.opened_by.as_ref().is_some_and(is_mine) && self.well >= Some(well_for);
         has_news || has_conflict || is_over
     }
 }
@@ -253,6 +255,20 @@ mod tests {
             let facts: Vec<_> = sent.into_iter().map(|it| it.2.first().copied()).collect();
             prop_assert_eq!(facts, if length > limit { vec![Some(1), None] } else { Vec::new() });
         }
+    }
+
+    #[test]
+    fn the_all_clear_waits_for_a_service_that_is_starting_but_not_forever() {
+        let mut voice = Voice::new(Duration::from_mins(1));
+        let mut reported = Reported { opened_by: Some("a".to_owned()), ..Reported::default() };
+        let up = Sighting { is_complete: true, ..Sighting::default() };
+        let starting = Sighting { awaits_takeover: true, ..up.clone() };
+        voice.observe(&starting, Duration::ZERO, &mut reported);
+        voice.observe(&starting, Duration::from_mins(1), &mut reported);
+        assert!(voice.is_due(&up, &reported, "a"));
+        assert!(!voice.is_due(&starting, &reported, "a"));
+        voice.observe(&starting, Duration::from_mins(1), &mut reported);
+        assert!(voice.is_due(&starting, &reported, "a"));
     }
 
     #[test]
