@@ -35,9 +35,8 @@ event_plugins() { update_plugins; }
 event_packages() {
   local host
   for host in "${standbys[@]}"; do run "$host" 'dpkg -i /opt/updates/*.deb'; done
-  follow 'Starting maintenance' "$writer"
+  follow "Updating Debian's packages" "$writer" "${standbys[0]}"
   run "$writer" 'dpkg -i /opt/updates/*.deb'
-  follow 'Ending maintenance' "$writer"
 }
 
 # Runs a line of the page's crontab on all hosts at once, as cron would on the day of the event: run_cron WORD
@@ -54,9 +53,8 @@ run_cron() {
 
 event_wp_cron() {
   run "$writer" "cd $html && runuser -u www-data -- php -r 'require \"wp-load.php\"; wp_schedule_single_event(time(), \"note_day\", [$day]);'"
-  run_cron wp-cron.php
-  # The host's own cron may have taken the event first.
-  within 70 fetch service "$site/wp-content/uploads/day-$day" --no-show-error -o "$work/day"
+  # The cron of each host starts the job at the next full minute.
+  within 90 fetch service "$site/wp-content/uploads/day-$day" --no-show-error -o "$work/day"
   [[ $(<"$work/day") == "www-data on $writer" ]] || fail "the scheduled event was run by: $(<"$work/day")"
   run "$writer" "runuser -u www-data -- pickbox sync $html/wp-content/uploads"
 }
