@@ -54,7 +54,8 @@ run_cron() {
 event_wp_cron() {
   run "$writer" "cd $html && runuser -u www-data -- php -r 'require \"wp-load.php\"; wp_schedule_single_event(time(), \"note_day\", [$day]);'"
   # The cron of each host starts the job at the next full minute.
-  within 90 fetch service "$site/wp-content/uploads/day-$day" --no-show-error -o "$work/day"
+  within 90 on "$writer" test -s "$html/wp-content/uploads/day-$day"
+  fetch service "$site/wp-content/uploads/day-$day" -o "$work/day"
   [[ $(<"$work/day") == "www-data on $writer" ]] || fail "the scheduled event was run by: $(<"$work/day")"
   run "$writer" "runuser -u www-data -- pickbox sync $html/wp-content/uploads"
 }
