@@ -25,22 +25,22 @@ mod tests {
         ("store", "pickbox-store", &["pickbox-fs", "pickbox-raft", "pickbox-types"]),
         ("watch", "pickbox-watch", &["pickbox-fs", "pickbox-raft", "pickbox-types"]),
         ("admin", "pickbox-admin", &["pickbox-raft", "pickbox-types"]),
-        ("cli/trees", "pickbox-trees", &["pickbox-types"]),
-        ("cli/copies", "pickbox-copies", &["pickbox-admin", "pickbox-raft", "pickbox-store"]),
+        ("cli/restore", "pickbox-restore", &["pickbox-types"]),
+        ("cli/checkout", "pickbox-checkout", &["pickbox-admin", "pickbox-raft", "pickbox-store"]),
         (
-            "cli/host",
-            "pickbox-host",
-            &["pickbox-admin", "pickbox-raft", "pickbox-store", "pickbox-trees", "pickbox-watch"],
+            "cli/base",
+            "pickbox-base",
+            &["pickbox-admin", "pickbox-raft", "pickbox-store", "pickbox-restore", "pickbox-watch"],
         ),
         (
             "cli/client",
             "pickbox-client",
-            &["pickbox-admin", "pickbox-host", "pickbox-raft", "pickbox-store", "pickbox-trees"],
+            &["pickbox-admin", "pickbox-base", "pickbox-raft", "pickbox-store", "pickbox-restore"],
         ),
         (
             "cli/supervisor",
             "pickbox-supervisor",
-            &["pickbox-admin", "pickbox-client", "pickbox-host", "pickbox-raft", "pickbox-store"],
+            &["pickbox-admin", "pickbox-client", "pickbox-base", "pickbox-raft", "pickbox-store"],
         ),
         (
             "cli/daemon",
@@ -48,10 +48,10 @@ mod tests {
             &[
                 "pickbox-admin",
                 "pickbox-client",
-                "pickbox-host",
+                "pickbox-base",
                 "pickbox-raft",
                 "pickbox-store",
-                "pickbox-trees",
+                "pickbox-restore",
                 "pickbox-watch",
             ],
         ),
@@ -61,8 +61,8 @@ mod tests {
             &[
                 "pickbox-admin",
                 "pickbox-client",
-                "pickbox-copies",
-                "pickbox-host",
+                "pickbox-checkout",
+                "pickbox-base",
                 "pickbox-raft",
                 "pickbox-store",
                 "pickbox-watch",
@@ -74,12 +74,12 @@ mod tests {
             &[
                 "pickbox-admin",
                 "pickbox-client",
-                "pickbox-copies",
-                "pickbox-host",
+                "pickbox-checkout",
+                "pickbox-base",
                 "pickbox-raft",
                 "pickbox-store",
                 "pickbox-supervisor",
-                "pickbox-trees",
+                "pickbox-restore",
             ],
         ),
         (
@@ -90,7 +90,7 @@ mod tests {
                 "pickbox-client",
                 "pickbox-daemon",
                 "pickbox-hooks",
-                "pickbox-host",
+                "pickbox-base",
                 "pickbox-mirror",
                 "pickbox-raft",
                 "pickbox-store",
@@ -98,13 +98,13 @@ mod tests {
             ],
         ),
         (
-            "cli/site",
-            "pickbox-site",
+            "cli/provision",
+            "pickbox-provision",
             &[
                 "pickbox-admin",
                 "pickbox-client",
                 "pickbox-hooks",
-                "pickbox-host",
+                "pickbox-base",
                 "pickbox-raft",
                 "pickbox-setup",
                 "pickbox-store",
@@ -117,17 +117,17 @@ mod tests {
             &[
                 "pickbox-admin",
                 "pickbox-client",
-                "pickbox-copies",
+                "pickbox-checkout",
                 "pickbox-daemon",
                 "pickbox-hooks",
-                "pickbox-host",
+                "pickbox-base",
                 "pickbox-mirror",
                 "pickbox-raft",
                 "pickbox-setup",
-                "pickbox-site",
+                "pickbox-provision",
                 "pickbox-store",
                 "pickbox-supervisor",
-                "pickbox-trees",
+                "pickbox-restore",
                 "pickbox-watch",
             ],
         ),
@@ -138,14 +138,14 @@ mod tests {
                 "pickbox-admin",
                 "pickbox-cli",
                 "pickbox-client",
-                "pickbox-copies",
+                "pickbox-checkout",
                 "pickbox-daemon",
-                "pickbox-host",
+                "pickbox-base",
                 "pickbox-raft",
                 "pickbox-raft-core",
                 "pickbox-store",
                 "pickbox-supervisor",
-                "pickbox-trees",
+                "pickbox-restore",
                 "pickbox-types",
                 "pickbox-watch",
             ],
@@ -199,16 +199,16 @@ mod tests {
     const CLIENTS: [&str; 15] = [
         "admin/src/client/",
         "admin/src/files/client/",
-        "cli/copies/",
+        "cli/checkout/",
         "cli/client/",
         "cli/hooks/",
-        "cli/host/src/files/",
-        "cli/host/src/installed/",
-        "cli/host/src/host.rs",
-        "cli/host/src/systemd.rs",
+        "cli/base/src/files/",
+        "cli/base/src/installed/",
+        "cli/base/src/host.rs",
+        "cli/base/src/systemd.rs",
         "cli/mirror/",
         "cli/setup/",
-        "cli/site/",
+        "cli/provision/",
         "cli/src/commands/",
         "cli/src/shared/",
         "cli/supervisor/",
@@ -271,11 +271,11 @@ mod tests {
         Door {
             of: "files by name in cli",
             words: BY_NAME,
-            within: &["cli", "cli/daemon", "cli/host"],
+            within: &["cli", "cli/daemon", "cli/base"],
             at: &[],
             except: &[
                 (
-                    "cli/host/src/settings/config/file.rs",
+                    "cli/base/src/settings/config/file.rs",
                     "reads the configuration that the command line names",
                 ),
                 (
@@ -292,14 +292,14 @@ mod tests {
                     "reads what the kernel tells of this process below /proc, no file of anybody",
                 ),
                 (
-                    "cli/host/src/settings/secret_file.rs",
+                    "cli/base/src/settings/secret_file.rs",
                     "reads or makes a secret that the command line names",
                 ),
                 (
-                    "cli/host/src/private_directory.rs",
+                    "cli/base/src/private_directory.rs",
                     "makes the work directory, and checks that it is no link",
                 ),
-                ("cli/host/src/logging.rs", "the metadata of a log record, not of a file"),
+                ("cli/base/src/logging.rs", "the metadata of a log record, not of a file"),
                 ("cli/daemon/src/accounts/groups.rs", "reads the groups of processes below /proc"),
             ],
         },
@@ -343,7 +343,7 @@ mod tests {
                 "cli/daemon/src/lib.rs",
                 "cli/daemon/src/opening.rs",
                 "cli/daemon/src/state_guard.rs",
-                "cli/host/src/private_directory.rs",
+                "cli/base/src/private_directory.rs",
             ],
             except: &[(
                 "store/src/engine/disk/state_dir.rs",
@@ -432,7 +432,7 @@ mod tests {
                     "the thread of a mirror, to gather changes",
                 ),
                 (
-                    "cli/host/src/threads.rs",
+                    "cli/base/src/threads.rs",
                     "waits for threads that have no channel left, at the end",
                 ),
                 (
@@ -452,7 +452,7 @@ mod tests {
                 "rayon",
             ],
             within: &ROOMS,
-            at: &["cli/host/src/threads.rs"],
+            at: &["cli/base/src/threads.rs"],
             except: &[
                 ("raft/src/names.rs", "one for each look-up of a host name, which may hang"),
                 ("store/src/engine/uneven_rows.rs", "they only read, and end within the call"),
@@ -516,7 +516,7 @@ mod tests {
             of: "standard output and error",
             words: &["io::stdout", "io::stderr", "println!", "eprintln!", "print!("],
             within: &ROOMS,
-            at: &["cli/host/src/text/output.rs"],
+            at: &["cli/base/src/text/output.rs"],
             except: &[],
         },
     ];
@@ -653,11 +653,11 @@ mod tests {
     /// The code that runs as root in places where other accounts can rename things.
     const AS_ROOT: [&str; 12] = [
         "cli/hooks/src/",
-        "cli/host/src/installed/",
-        "cli/host/src/settings/secret_file.rs",
+        "cli/base/src/installed/",
+        "cli/base/src/settings/secret_file.rs",
         "cli/setup/src/",
-        "cli/site/src/",
-        "cli/host/src/host.rs",
+        "cli/provision/src/",
+        "cli/base/src/host.rs",
         "cli/src/commands/export/",
         "cli/src/commands/get.rs",
         "cli/src/commands/hook/",
@@ -718,7 +718,7 @@ mod tests {
             seen.insert(place);
             for (number, line) in code(&read(&path)).iter().enumerate() {
                 if writes_by_path(line) {
-                    broken.push(format!("{path}:{}: use pickbox_host::files: {line}", number + 1));
+                    broken.push(format!("{path}:{}: use pickbox_base::files: {line}", number + 1));
                 }
             }
         }

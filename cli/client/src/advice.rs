@@ -7,8 +7,8 @@ use pickbox_admin::StatusReport;
 use pickbox_admin::advice::{Adviser, Place, Route};
 use pickbox_admin::client::Address;
 use pickbox_admin::node::Freshness;
-use pickbox_host::installed::mark::adviser_of;
-use pickbox_host::text::subject;
+use pickbox_base::installed::mark::adviser_of;
+use pickbox_base::text::subject;
 use pickbox_raft::terminal::shell_word;
 
 use crate::ask::with_client;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::node::Scope;
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 use pickbox_raft::clock;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;

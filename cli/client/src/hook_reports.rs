@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pickbox_admin::client::Target;
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 use pickbox_store::alert_board::{AlertBoard, SentAlert};
 use pickbox_store::hook_status::HookStatus;
 

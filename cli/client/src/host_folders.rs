@@ -5,11 +5,11 @@ use std::net::TcpStream;
 
 use pickbox_admin::Code;
 use pickbox_admin::client::Address;
-use pickbox_host::exit::CliError;
-use pickbox_host::installed::host_files::HostFiles;
-use pickbox_host::installed::nodes::has_unreadable;
-use pickbox_host::settings::config::SETTINGS_DIR;
-use pickbox_host::text::output::say;
+use pickbox_base::exit::CliError;
+use pickbox_base::installed::host_files::HostFiles;
+use pickbox_base::installed::nodes::has_unreadable;
+use pickbox_base::settings::config::SETTINGS_DIR;
+use pickbox_base::text::output::say;
 use pickbox_raft::terminal::shell_path;
 
 use crate::ask::CONNECT;

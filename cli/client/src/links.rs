@@ -5,8 +5,8 @@ use std::os::unix::ffi::OsStringExt;
 
 use pickbox_admin::files::client::NoPast;
 use pickbox_admin::{Code, path_text};
-use pickbox_host::exit::CliError;
-use pickbox_host::text::output::say;
+use pickbox_base::exit::CliError;
+use pickbox_base::text::output::say;
 use pickbox_store::links::{Followed, follow};
 use pickbox_store::name::RelPath;
 use pickbox_store::record::Body;

@@ -5,8 +5,8 @@ use std::str::FromStr;
 
 use pickbox_admin::Code;
 use pickbox_admin::node::Freshness;
-use pickbox_host::exit::CliError;
-use pickbox_host::text::time_text;
+use pickbox_base::exit::CliError;
+use pickbox_base::text::time_text;
 use pickbox_store::files::Index;
 use pickbox_store::past::{At, Moment};
 

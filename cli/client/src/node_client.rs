@@ -4,10 +4,10 @@ use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::files::client::{Client, FileError, NoPast};
 use pickbox_admin::node::Freshness;
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
+use pickbox_restore::{ChangeReader, NotedChange};
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{ChangeQuery, ChangeScope};
-use pickbox_trees::{ChangeReader, NotedChange};
 
 use crate::ask::fetch_status;
 use crate::reading::Access;

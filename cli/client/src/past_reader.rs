@@ -1,10 +1,10 @@
-//! A node as the source of [`pickbox_trees`].
+//! A node as the source of [`pickbox_restore`].
 
 use pickbox_admin::node::Freshness;
-use pickbox_host::exit::CliError;
-use pickbox_host::text::output::Progress;
+use pickbox_base::exit::CliError;
+use pickbox_base::text::output::Progress;
+use pickbox_restore::PastSource;
 use pickbox_store::past::{ChangeQuery, ChangeScope, NotedPage, TreePage, TreeQuery};
-use pickbox_trees::PastSource;
 
 use crate::NodeClient;
 

@@ -4,12 +4,12 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use pickbox_admin::node::Freshness;
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 use pickbox_raft::clock;
+use pickbox_restore::PastSource;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{ChangeOrder, ChangeQuery, ChangeScope};
-use pickbox_trees::PastSource;
 
 use crate::node_client::found;
 use crate::path_word::{PathWord, as_path, below, working_directory};

@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 
 use pickbox_admin::path_text;
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 use pickbox_store::folder::bind_sources;
 use pickbox_store::name::RelPath;
 
@@ -154,7 +154,7 @@ mod tests {
     use std::fs;
     use std::os::unix::fs::symlink;
 
-    use pickbox_host::exit::Exit;
+    use pickbox_base::exit::Exit;
     use proptest::prelude::*;
 
     use super::*;

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use pickbox_admin::mirror::{Client, ClusterOwners};
-use pickbox_host::exit::AnyError;
+use pickbox_base::exit::AnyError;
 use pickbox_raft::guest::{DialError, GuestStream, dial_for_preview};
 use pickbox_raft::token::{Token, TokenKind};
 use pickbox_store::content_id::ContentId;

@@ -3,7 +3,7 @@
 use crossbeam_channel::{RecvTimeoutError, bounded};
 use pickbox_admin::StatusReport;
 use pickbox_admin::client::Target;
-use pickbox_host::text::output::Progress;
+use pickbox_base::text::output::Progress;
 
 use crate::ask::with_client;
 

@@ -1,7 +1,7 @@
 //! Reads the rules of a folder.
 
 use pickbox_admin::client::Target;
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 use pickbox_store::requests::Freshness;
 use pickbox_store::rules::RuleKey;
 use pickbox_store::why::RuleLine;

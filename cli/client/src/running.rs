@@ -8,8 +8,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use pickbox_host::settings::config::{Configuration, Variables};
-use pickbox_host::text::words;
+use pickbox_base::settings::config::{Configuration, Variables};
+use pickbox_base::text::words;
 use pickbox_raft::credentials::{self, Uid};
 use pickbox_store::folder::processes;
 

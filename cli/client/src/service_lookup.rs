@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 
 use pickbox_admin::Code;
 use pickbox_admin::node::Freshness;
-use pickbox_host::Host;
-use pickbox_host::exit::CliError;
-use pickbox_host::installed::service_layout::LocalService;
-use pickbox_host::text::output::say;
+use pickbox_base::Host;
+use pickbox_base::exit::CliError;
+use pickbox_base::installed::service_layout::LocalService;
+use pickbox_base::text::output::say;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::name::RelPath;
 use pickbox_store::services::{ServiceRecord, is_service_name};

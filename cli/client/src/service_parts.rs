@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use pickbox_host::installed::service_layout::ServiceLayout;
+use pickbox_base::installed::service_layout::ServiceLayout;
 use pickbox_store::name::RelPath;
 use pickbox_store::services::{ListedService, ServiceRecord};
 

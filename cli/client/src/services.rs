@@ -3,7 +3,7 @@
 use pickbox_admin::client::Target;
 use pickbox_admin::service_briefs::ServiceBrief;
 use pickbox_admin::{Code, StatusReport, services};
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 use pickbox_store::name::RelPath;
 use pickbox_store::pattern::Pattern;
 use pickbox_store::requests::Freshness;

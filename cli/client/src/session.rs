@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use pickbox_admin::client::Target;
 use pickbox_admin::node::Freshness;
 use pickbox_admin::{Code, StatusReport};
-use pickbox_host::exit::CliError;
-use pickbox_host::text::output::say;
-use pickbox_host::text::question;
+use pickbox_base::exit::CliError;
+use pickbox_base::text::output::say;
+use pickbox_base::text::question;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::name::RelPath;
 

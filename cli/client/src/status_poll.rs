@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use pickbox_admin::StatusReport;
 use pickbox_admin::client::Target;
 use pickbox_admin::node_report::Reached;
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 use pickbox_raft::clock;
 
 use crate::ask::{PATIENCE, with_client};

@@ -21,10 +21,10 @@ use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode, Stdio};
 
-use pickbox_host::settings::options::DaemonOptions;
-use pickbox_host::settings::sandbox_mode::SandboxMode;
-use pickbox_host::text::output;
-use pickbox_host::threads::start_detached;
+use pickbox_base::settings::options::DaemonOptions;
+use pickbox_base::settings::sandbox_mode::SandboxMode;
+use pickbox_base::text::output;
+use pickbox_base::threads::start_detached;
 use pickbox_raft::names;
 use pickbox_store::folder::NameService;
 

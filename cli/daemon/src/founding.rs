@@ -12,10 +12,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, after, bounded};
-use pickbox_host::exit::AnyError;
-use pickbox_host::notify::Notifier;
-use pickbox_host::settings::config::holds_state;
-use pickbox_host::settings::options::{DaemonOptions, StartMode};
+use pickbox_base::exit::AnyError;
+use pickbox_base::notify::Notifier;
+use pickbox_base::settings::config::holds_state;
+use pickbox_base::settings::options::{DaemonOptions, StartMode};
 use pickbox_raft::core::ids::{ClusterId, Fingerprint};
 use pickbox_raft::keys::KeyRing;
 use pickbox_raft::token::Token;
@@ -167,7 +167,7 @@ fn intent(options: &DaemonOptions, keys: &KeyRing) -> Intent {
                 token.address
             )),
             Ok(token) => Ok(token.map(|token| token.cluster)),
-            Err(error) => Err(pickbox_host::exit::with_causes(&*error)),
+            Err(error) => Err(pickbox_base::exit::with_causes(&*error)),
         },
         _ => Ok(None),
     };

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use pickbox_admin::http::{Limits, Site, Taken, Visitors};
 use pickbox_admin::{Admin, AdminError, dashboard, monitor};
-use pickbox_host::exit::AnyError;
-use pickbox_host::settings::addresses::{self, Availability};
-use pickbox_host::settings::options::{DaemonOptions, OptionalPort, PortOrigin};
+use pickbox_base::exit::AnyError;
+use pickbox_base::settings::addresses::{self, Availability};
+use pickbox_base::settings::options::{DaemonOptions, OptionalPort, PortOrigin};
 use pickbox_raft::disk::{Disk, RealDisk};
 
 use crate::dashboard::Dashboard;

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use pickbox_host::exit::AnyError;
-use pickbox_host::settings::options::{DaemonOptions, StartMode};
-use pickbox_host::settings::secret_file::{self, from_stdin};
+use pickbox_base::exit::AnyError;
+use pickbox_base::settings::options::{DaemonOptions, StartMode};
+use pickbox_base::settings::secret_file::{self, from_stdin};
 use pickbox_raft::core::ids::ClusterId;
 use pickbox_raft::disk::Disk;
 use pickbox_raft::join::Seed;

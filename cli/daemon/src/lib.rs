@@ -43,10 +43,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crossbeam_channel::{Receiver, Sender, bounded, never, select, tick};
-use pickbox_host::exit::AnyError;
-use pickbox_host::notify::Notifier;
-use pickbox_host::settings::options::{DaemonOptions, StartMode};
-use pickbox_host::threads::{Ended, ThreadGroup};
+use pickbox_base::exit::AnyError;
+use pickbox_base::notify::Notifier;
+use pickbox_base::settings::options::{DaemonOptions, StartMode};
+use pickbox_base::threads::{Ended, ThreadGroup};
 use pickbox_raft::Start;
 use pickbox_raft::disk::RealDisk;
 use pickbox_raft::trace::{self, Tracer};

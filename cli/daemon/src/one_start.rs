@@ -8,8 +8,8 @@
 use std::io::{ErrorKind, IoSlice};
 use std::path::Path;
 
-use pickbox_host::exit::{AnyError, CliError};
-use pickbox_host::settings::options::{DaemonOptions, StartMode};
+use pickbox_base::exit::{AnyError, CliError};
+use pickbox_base::settings::options::{DaemonOptions, StartMode};
 use pickbox_raft::disk::{Disk, DiskFile, RealDisk};
 use pickbox_raft::identity::Identity;
 use pickbox_raft::keys::KeyRing;

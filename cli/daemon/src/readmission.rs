@@ -13,9 +13,9 @@
 use std::io::IoSlice;
 use std::sync::atomic::AtomicBool;
 
-use pickbox_host::exit::AnyError;
-use pickbox_host::notify::Notifier;
-use pickbox_host::settings::options::DaemonOptions;
+use pickbox_base::exit::AnyError;
+use pickbox_base::notify::Notifier;
+use pickbox_base::settings::options::DaemonOptions;
 use pickbox_raft::core::ids::{ClusterId, NodeId};
 use pickbox_raft::core::members::{Member, Members};
 use pickbox_raft::disk::{Disk, DiskError, DiskFile, RealDisk};

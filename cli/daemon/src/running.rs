@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, bounded};
 use pickbox_admin::mirror::ClusterOwners;
-use pickbox_host::exit::AnyError;
-use pickbox_host::threads::{Ended, ThreadGroup};
+use pickbox_base::exit::AnyError;
+use pickbox_base::threads::{Ended, ThreadGroup};
 use pickbox_raft::bulk::{BulkError, BulkHandle};
 use pickbox_raft::disk::RealDisk;
 use pickbox_raft::{Parts, api, clock};

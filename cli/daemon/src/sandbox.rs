@@ -19,7 +19,7 @@ mod rules;
 use std::path::PathBuf;
 use std::{fmt, io};
 
-use pickbox_host::settings::sandbox_mode::SandboxMode;
+use pickbox_base::settings::sandbox_mode::SandboxMode;
 use rustix::fs::Mode;
 use rustix::process::{
     DumpableBehavior, Gid, Resource, Rlimit, Uid, set_dumpable_behavior, setrlimit, umask,

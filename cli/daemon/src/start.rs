@@ -2,10 +2,10 @@
 
 use std::process::ExitCode;
 
-use pickbox_host::exit::{CliError, Exit, with_causes};
-use pickbox_host::settings::config::{Configuration, Variables};
-use pickbox_host::settings::options::DaemonArguments;
-use pickbox_host::text::output;
+use pickbox_base::exit::{CliError, Exit, with_causes};
+use pickbox_base::settings::config::{Configuration, Variables};
+use pickbox_base::settings::options::DaemonArguments;
+use pickbox_base::text::output;
 use rustix::process::{Resource, getrlimit, setrlimit};
 
 /// Runs a daemon in the foreground. `arguments` were parsed from the `words` after `command`.
@@ -28,7 +28,7 @@ pub fn run(
         output::show(configuration.report(&options).as_bytes())?;
         return Ok(Exit::Ok.into());
     }
-    pickbox_host::logging::start(options.log_level, &options.data_dir);
+    pickbox_base::logging::start(options.log_level, &options.data_dir);
     for warning in &warnings {
         log::warn!("event=settings warning={warning:?}");
     }

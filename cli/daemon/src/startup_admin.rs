@@ -5,7 +5,7 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 
 use pickbox_admin::{Admin, Code, Node, Refusal, Request, Stopper, Ticket};
-use pickbox_host::threads::ThreadGroup;
+use pickbox_base::threads::ThreadGroup;
 use pickbox_store::folder::Folder;
 use pickbox_store::name::RelPath;
 

@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use pickbox_host::installed::service_place::{Exposure, SERVICES, trusted_users};
-use pickbox_host::private_directory::{keep_private, open_to_others, open_words};
-use pickbox_host::settings::options::DaemonOptions;
+use pickbox_base::installed::service_place::{Exposure, SERVICES, trusted_users};
+use pickbox_base::private_directory::{keep_private, open_to_others, open_words};
+use pickbox_base::settings::options::DaemonOptions;
 use pickbox_raft::disk::RealDisk;
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::alarm::Alarm;

@@ -12,7 +12,7 @@ use pickbox_admin::problems::{self, ProblemKind};
 use pickbox_admin::serving::Unservable;
 use pickbox_admin::status::{BusyPath, Distribution, MemberReport, Pending, Role as ShownRole};
 use pickbox_admin::{ClusterVerdict, Code, Refusal, Reply, StatusReport};
-use pickbox_host::settings::options::DaemonOptions;
+use pickbox_base::settings::options::DaemonOptions;
 use pickbox_raft::api::{Command, Role, Status};
 use pickbox_raft::histogram::{BOUNDS, Histogram};
 use pickbox_store::agreed::level::VERSION;

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crossbeam_channel::{Receiver, Sender, bounded};
-use pickbox_host::exit::{self, AnyError};
-use pickbox_host::settings::options::DaemonOptions;
+use pickbox_base::exit::{self, AnyError};
+use pickbox_base::settings::options::DaemonOptions;
 use pickbox_raft::Parts;
 use pickbox_raft::disk::RealDisk;
 use pickbox_store::agreed::level;

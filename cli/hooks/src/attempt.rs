@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use pickbox_admin::Code;
 use pickbox_admin::node::Scope;
+use pickbox_base::exit::CliError;
+use pickbox_base::text::output::say;
+use pickbox_checkout::AccountNumbers;
 use pickbox_client::ask::with_client;
-use pickbox_copies::AccountNumbers;
-use pickbox_host::exit::CliError;
-use pickbox_host::text::output::say;
 use pickbox_raft::clock;
 use pickbox_store::files::Index;
 use pickbox_store::hook_status::{HookState, HookStep};

@@ -6,9 +6,9 @@ use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
 use pickbox_admin::path_text;
+use pickbox_base::exit::CliError;
+use pickbox_base::text::duration;
 use pickbox_client::{keeping_links, physical};
-use pickbox_host::exit::CliError;
-use pickbox_host::text::duration;
 use pickbox_store::name::RelPath;
 use serde::{Deserialize, Deserializer, Serialize};
 

@@ -4,10 +4,10 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use pickbox_base::exit::CliError;
+use pickbox_base::installed::installed_mirrors;
+use pickbox_base::installed::nodes::InstalledNode;
 use pickbox_client::{folder_around, physical};
-use pickbox_host::exit::CliError;
-use pickbox_host::installed::installed_mirrors;
-use pickbox_host::installed::nodes::InstalledNode;
 use pickbox_raft::credentials::{Uid, is_self_or_root};
 use pickbox_raft::terminal::shell_path;
 

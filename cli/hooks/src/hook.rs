@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use pickbox_admin::client::Target;
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::name::RelPath;
 

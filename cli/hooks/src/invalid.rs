@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use pickbox_admin::client::Target;
-use pickbox_host::text::output::say;
+use pickbox_base::text::output::say;
 use pickbox_raft::clock;
 use pickbox_store::hook_status::{HookStatus, REPORT_EVERY_MS, is_hook_name};
 

@@ -4,10 +4,10 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use pickbox_admin::advice::inert;
+use pickbox_base::exit::CliError;
+use pickbox_base::text::output::say;
 use pickbox_client::ask::fetch_status;
 use pickbox_client::hook_reports;
-use pickbox_host::exit::CliError;
-use pickbox_host::text::output::say;
 use pickbox_raft::clock;
 use pickbox_store::hook_status::{
     BROKEN_LINK, FAILURE_BYTES_MAX, HookFailure, HookState, HookStatus, HookStep, HookTrigger,

@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, bounded};
-use pickbox_host::text::output::pass_on;
-use pickbox_host::threads::start_detached;
+use pickbox_base::text::output::pass_on;
+use pickbox_base::threads::start_detached;
 use pickbox_raft::clock;
 use pickbox_supervisor::{CommandGroup, HeldLock};
 use rustix::fs::{MemfdFlags, memfd_create};

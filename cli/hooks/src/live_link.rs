@@ -12,9 +12,9 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use pickbox_copies::HostUser;
-use pickbox_host::exit::CliError;
-use pickbox_host::files::{self, Directory, PRIVATE_DIRECTORY, PUBLIC_DIRECTORY};
+use pickbox_base::exit::CliError;
+use pickbox_base::files::{self, Directory, PRIVATE_DIRECTORY, PUBLIC_DIRECTORY};
+use pickbox_checkout::HostUser;
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::folder::{Folder, FolderError};
 use pickbox_store::name::Name;

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use pickbox_admin::Code;
 use pickbox_admin::client::Target;
+use pickbox_base::exit::CliError;
+use pickbox_base::installed::installed_nodes;
+use pickbox_base::installed::undone::undone_folders;
+use pickbox_base::text::output::say;
 use pickbox_client::ask::fetch_status;
 use pickbox_client::hook_reports;
-use pickbox_host::exit::CliError;
-use pickbox_host::installed::installed_nodes;
-use pickbox_host::installed::undone::undone_folders;
-use pickbox_host::text::output::say;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::{shell_path, shell_word};
 use pickbox_store::hook_status::HOOKS_MAX;

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use pickbox_admin::client::{Address, Target};
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::installed::installed_nodes;
 use pickbox_client::ask::{self, fetch_status};
 use pickbox_client::{daemon_of, physical, running_daemons};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::installed::installed_nodes;
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::hook_status::HookStatus;
 

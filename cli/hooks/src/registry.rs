@@ -7,12 +7,12 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use pickbox_admin::client::{Address, Target};
+use pickbox_base::exit::CliError;
+use pickbox_base::files::{self, Directory, PRIVATE_DIRECTORY, PRIVATE_FILE, PUBLIC_DIRECTORY};
+use pickbox_base::installed::nodes::InstalledNode;
+use pickbox_base::installed::undone::undone_folders;
+use pickbox_base::installed::{installed_mirrors, installed_nodes};
 use pickbox_client::{ask, physical};
-use pickbox_host::exit::CliError;
-use pickbox_host::files::{self, Directory, PRIVATE_DIRECTORY, PRIVATE_FILE, PUBLIC_DIRECTORY};
-use pickbox_host::installed::nodes::InstalledNode;
-use pickbox_host::installed::undone::undone_folders;
-use pickbox_host::installed::{installed_mirrors, installed_nodes};
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::hook_status::{HOOK_NAME_BYTES_MAX, is_hook_name};
 

@@ -6,9 +6,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use pickbox_admin::client::Target;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::files::{self, PRIVATE_FILE};
 use pickbox_client::{ask, hook_reports};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::files::{self, PRIVATE_FILE};
 use pickbox_raft::terminal::shell_path;
 use serde::{Deserialize, Serialize};
 

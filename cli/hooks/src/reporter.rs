@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 use pickbox_admin::client::Target;
+use pickbox_base::exit::Exit;
+use pickbox_base::threads::ThreadGroup;
 use pickbox_client::hook_reports;
-use pickbox_host::exit::Exit;
-use pickbox_host::threads::ThreadGroup;
 use pickbox_store::hook_status::{HookStatus, REPORT_EVERY_MS};
 
 /// The pause before a report is repeated for a daemon that was not running.

@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::installed::host_files::HostFiles;
-use pickbox_host::installed::nodes::has_unreadable;
-use pickbox_host::installed::undone::undone_folders;
-use pickbox_host::signals::stop_signals;
-use pickbox_host::text::output::say;
-use pickbox_host::threads::ThreadGroup;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::installed::host_files::HostFiles;
+use pickbox_base::installed::nodes::has_unreadable;
+use pickbox_base::installed::undone::undone_folders;
+use pickbox_base::signals::stop_signals;
+use pickbox_base::text::output::say;
+use pickbox_base::threads::ThreadGroup;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_path;
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use pickbox_admin::files::client::{ChangeWalk, NoPast};
 use pickbox_admin::node::Freshness;
+use pickbox_base::exit::CliError;
 use pickbox_client::Session;
-use pickbox_host::exit::CliError;
 use pickbox_store::files::Index;
 use pickbox_store::past::{ChangeOrder, ChangeQuery};
 

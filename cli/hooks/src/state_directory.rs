@@ -4,8 +4,8 @@ use std::fs::{File, TryLockError};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-use pickbox_copies::AccountNumbers;
-use pickbox_host::files::{self, Directory, PRIVATE_DIRECTORY, PRIVATE_FILE, Replacement};
+use pickbox_base::files::{self, Directory, PRIVATE_DIRECTORY, PRIVATE_FILE, Replacement};
+use pickbox_checkout::AccountNumbers;
 use pickbox_store::hook_status::{HookFailure, HookStep};
 use serde::{Deserialize, Serialize};
 

@@ -10,21 +10,21 @@ use pickbox_admin::files::client::{FileError, NoPast};
 use pickbox_admin::mirror::{FeedRefusal, OrderedChange};
 use pickbox_admin::node::Freshness;
 use pickbox_admin::status::Role;
-use pickbox_client::local_copy::LocalCopies;
-use pickbox_client::{NodeClient, Session, failed};
-use pickbox_copies::{
+use pickbox_base::exit::CliError;
+use pickbox_checkout::{
     AccountNumbers, CopyFailure, GrowingFile, HostRights, HostUser, KeptDirectory, ListedPart,
     OtherFiles, Supplier, TreePosition, WantedEntry, WantedFile, WantedTree, copy,
 };
-use pickbox_host::exit::CliError;
+use pickbox_client::local_copy::LocalCopies;
+use pickbox_client::{NodeClient, Session, failed};
 use pickbox_raft::core::ids::ClusterId;
+use pickbox_restore::ChangeReader;
+use pickbox_restore::part::Part;
 use pickbox_store::files::Index;
 use pickbox_store::folder::{Accounts, File};
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{At, ChangeQuery, ChangeScope, Depth};
 use pickbox_store::record::{Attributes, Body};
-use pickbox_trees::ChangeReader;
-use pickbox_trees::part::Part;
 
 use crate::hook::Hook;
 use crate::live_link::{LiveLink, TreeName};

@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use pickbox_admin::StatusReport;
+use pickbox_base::exit::CliError;
 use pickbox_client::ask::fetch_status;
-use pickbox_host::exit::CliError;
 use pickbox_store::files::Index;
 use pickbox_store::hook_status::HookStep;
 use pickbox_supervisor::{HeldLock, LockName};

@@ -12,9 +12,9 @@ use std::time::Duration;
 use pickbox_admin::StatusReport;
 use pickbox_admin::client::Target;
 use pickbox_admin::node_report::NodeReport;
+use pickbox_base::installed::undone::undone_folders;
 use pickbox_client::ask::with_client;
 use pickbox_client::hook_reports;
-use pickbox_host::installed::undone::undone_folders;
 use pickbox_raft::clock;
 use pickbox_store::hook_status::{HookState, HookStatus, SILENT_MS, is_hook_name};
 

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pickbox_base::exit::CliError;
+use pickbox_base::text::output::say;
+use pickbox_base::text::subject;
+use pickbox_base::threads::start_detached;
+use pickbox_checkout::AccountNumbers;
 use pickbox_client::ask::with_client;
-use pickbox_copies::AccountNumbers;
-use pickbox_host::exit::CliError;
-use pickbox_host::text::output::say;
-use pickbox_host::text::subject;
-use pickbox_host::threads::start_detached;
 use pickbox_raft::clock;
 use pickbox_store::files::Index;
 use pickbox_store::folder::Accounts;

@@ -2,8 +2,8 @@
 
 use std::io;
 
-use pickbox_copies::CopyFailure;
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
+use pickbox_checkout::CopyFailure;
 
 #[derive(Debug)]
 pub(super) enum MirrorFailure {

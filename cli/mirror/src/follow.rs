@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 use pickbox_admin::mirror::{FeedRefusal, OrderedChange};
-use pickbox_copies::{CopyFailure, ListedPart, TreePosition, WantedTree};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::notify::Notifier;
-use pickbox_host::text::output::say;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::notify::Notifier;
+use pickbox_base::text::output::say;
+use pickbox_checkout::{CopyFailure, ListedPart, TreePosition, WantedTree};
 use pickbox_raft::clock;
 use pickbox_store::files::Index;
 use pickbox_store::folder::Stat;

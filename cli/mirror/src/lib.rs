@@ -1,7 +1,7 @@
 //! `pickbox mirror`: keeps a directory equal to a directory of a cluster.
 //!
 //! `uplink` brings the steps of the cluster, and `watching` the local events. `follow` hands both to the pass of
-//! [`pickbox_copies`], and `local` tells hooks what is in place.
+//! [`pickbox_checkout`], and `local` tells hooks what is in place.
 
 mod failure;
 mod follow;
@@ -21,12 +21,12 @@ use std::sync::PoisonError;
 use argh::{ArgsInfo, FromArgs};
 use crossbeam_channel::{bounded, select};
 use log::LevelFilter;
-use pickbox_copies::OtherFiles;
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::logging;
-use pickbox_host::settings::options::parse_node_id;
-use pickbox_host::signals::stop_signals;
-use pickbox_host::threads::start_detached;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::logging;
+use pickbox_base::settings::options::parse_node_id;
+use pickbox_base::signals::stop_signals;
+use pickbox_base::threads::start_detached;
+use pickbox_checkout::OtherFiles;
 use pickbox_raft::token::TokenKind;
 use pickbox_store::owner::AccountMapping;
 

@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use pickbox_base::exit::CliError;
+use pickbox_base::settings::options::default_state_dir;
 use pickbox_client::folder_around;
 use pickbox_client::preview::Preview;
-use pickbox_host::exit::CliError;
-use pickbox_host::settings::options::default_state_dir;
 use pickbox_raft::terminal::shell_path;
 use pickbox_raft::token::Token;
 use pickbox_store::name::RelPath;
@@ -54,7 +54,7 @@ pub(super) fn check_unoccupied(path: &Path, token: &Token) -> Result<(), CliErro
         return Ok(());
     }
     let differing = Preview::open(token).and_then(|it| it.compare(path)).unwrap_or_default();
-    let first = differing.keys().find(|it| it.as_bytes() != pickbox_copies::INSIDE.as_bytes());
+    let first = differing.keys().find(|it| it.as_bytes() != pickbox_checkout::INSIDE.as_bytes());
     first.map_or(Ok(()), |first| Err(occupied(path, first)))
 }
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use pickbox_admin::{Code, Refusal, Ticket};
-use pickbox_copies::{ReplacedFiles, TreePosition};
+use pickbox_checkout::{ReplacedFiles, TreePosition};
 use pickbox_raft::clock;
 use pickbox_store::files::Index;
 use pickbox_store::hook_status::HookStatus;

@@ -5,9 +5,9 @@ use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use pickbox_copies::{CopyFailure, HostRights, HostUser, KeptDirectory, OtherFiles};
-use pickbox_host::exit::CliError;
-use pickbox_host::private_directory::open_work_dir;
+use pickbox_base::exit::CliError;
+use pickbox_base::private_directory::open_work_dir;
+use pickbox_checkout::{CopyFailure, HostRights, HostUser, KeptDirectory, OtherFiles};
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::folder::processes;
 use pickbox_store::folder::{Accounts, Folder, Whereabouts};

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 use pickbox_admin::advice::Adviser;
 use pickbox_admin::mirror::Hello;
-use pickbox_host::exit::CliError;
-use pickbox_host::files::{self, PRIVATE_FILE};
-use pickbox_host::settings::secret_file::{self, from_stdin};
+use pickbox_base::exit::CliError;
+use pickbox_base::files::{self, PRIVATE_FILE};
+use pickbox_base::settings::secret_file::{self, from_stdin};
 use pickbox_raft::guest::GuestKey;
 use pickbox_raft::terminal::shell_path;
 use pickbox_raft::token::Token;

@@ -7,8 +7,8 @@ use pickbox_admin::mirror::{
     Changed, Chunk, Client, Error, FeedRefusal, FilePart, Hello, ListedEntry, NodeAddress,
     OrderQuery, OrderedChange, TopState, UntrackedFile,
 };
-use pickbox_copies::{CopyFailure, Feed, ListedPart, Supplier, TreePosition, WantedEntry};
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
+use pickbox_checkout::{CopyFailure, Feed, ListedPart, Supplier, TreePosition, WantedEntry};
 use pickbox_raft::core::ids::Fingerprint;
 use pickbox_raft::guest::{DialError, GuestKey, GuestStream, dial};
 use pickbox_raft::token::Token;

@@ -4,9 +4,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::bounded;
-use pickbox_copies::Suspects;
-use pickbox_host::exit::AnyError;
-use pickbox_host::threads::ThreadGroup;
+use pickbox_base::exit::AnyError;
+use pickbox_base::threads::ThreadGroup;
+use pickbox_checkout::Suspects;
 use pickbox_raft::clock;
 use pickbox_store::folder::Folder;
 use pickbox_store::name::RelPath;

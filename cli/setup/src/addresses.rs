@@ -2,10 +2,10 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use pickbox_host::exit::CliError;
-use pickbox_host::host_addresses::HostAddresses;
-use pickbox_host::settings::addresses::{parse_ip, parse_name};
-use pickbox_host::settings::options::not_a_host;
+use pickbox_base::exit::CliError;
+use pickbox_base::host_addresses::HostAddresses;
+use pickbox_base::settings::addresses::{parse_ip, parse_name};
+use pickbox_base::settings::options::not_a_host;
 
 use crate::host::Host;
 

@@ -1,10 +1,10 @@
 //! Applies flags to a node that is set up already: its owners, its state directory and the port of its dashboard.
 
 use pickbox_admin::mirror::ClusterOwners;
-use pickbox_host::exit::CliError;
-use pickbox_host::installed::instance::{Instance, STATE_DIR};
-use pickbox_host::installed::nodes::InstalledNode;
-use pickbox_host::settings::options::{DASHBOARD_PORT, OptionalPort, PortOrigin};
+use pickbox_base::exit::CliError;
+use pickbox_base::installed::instance::{Instance, STATE_DIR};
+use pickbox_base::installed::nodes::InstalledNode;
+use pickbox_base::settings::options::{DASHBOARD_PORT, OptionalPort, PortOrigin};
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::owner::AccountMapping;
 

@@ -3,11 +3,11 @@
 
 use std::path::Path;
 
-use pickbox_host::exit::CliError;
-use pickbox_host::installed::instance::Instance;
-use pickbox_host::installed::nodes::InstalledNode;
-use pickbox_host::settings::options::{DaemonOptions, default_state_dir};
-use pickbox_host::settings::system_paths::SystemPaths;
+use pickbox_base::exit::CliError;
+use pickbox_base::installed::instance::Instance;
+use pickbox_base::installed::nodes::InstalledNode;
+use pickbox_base::settings::options::{DaemonOptions, default_state_dir};
+use pickbox_base::settings::system_paths::SystemPaths;
 use pickbox_raft::terminal::{escaped, shell_path};
 
 use crate::host::Host;

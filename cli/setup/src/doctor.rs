@@ -16,11 +16,11 @@ use std::path::{Path, PathBuf};
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::client::Target;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::installed;
+use pickbox_base::text::output::{Palette, say, show, show_json};
 use pickbox_client::ask::{self, is_on_this_host};
 use pickbox_client::rules;
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::installed;
-use pickbox_host::text::output::{Palette, say, show, show_json};
 use pickbox_raft::terminal::{escaped, shell_path, shell_word};
 use serde::Serialize;
 

@@ -3,8 +3,8 @@
 use std::fmt::Write;
 use std::path::Path;
 
+use pickbox_base::text::output::{harmless, say};
 use pickbox_client::preview::{Difference, Preview};
-use pickbox_host::text::output::{harmless, say};
 use pickbox_store::name::RelPath;
 use serde::Serialize;
 

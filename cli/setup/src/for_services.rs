@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 
 use crate::host::Host;
 pub use crate::unit::{command_word, quoted};

@@ -1,10 +1,10 @@
 //! `--admin-group` and `--reader-group`: rights for one folder, on a new node or an existing one.
 
 use pickbox_admin::{DEFAULT_ADMIN_GROUP, READER_GRANT, admin_grant};
-use pickbox_host::exit::CliError;
-use pickbox_host::installed::instance::Instance;
-use pickbox_host::installed::nodes;
-use pickbox_host::settings::options::AdminOptions;
+use pickbox_base::exit::CliError;
+use pickbox_base::installed::instance::Instance;
+use pickbox_base::installed::nodes;
+use pickbox_base::settings::options::AdminOptions;
 use pickbox_raft::terminal::shell_word;
 
 use crate::host::Host;

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 
 use crate::host::Host;
 use crate::host_state;

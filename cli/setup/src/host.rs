@@ -7,8 +7,8 @@ use std::ops::Deref;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use pickbox_host::exit::CliError;
-use pickbox_host::files::{self, Directory, Inode, PRIVATE_FILE, PUBLIC_DIRECTORY, Replacement};
+use pickbox_base::exit::CliError;
+use pickbox_base::files::{self, Directory, Inode, PRIVATE_FILE, PUBLIC_DIRECTORY, Replacement};
 use pickbox_mirror::is_of_mirror;
 use pickbox_raft::core::ids::ClusterId;
 use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
@@ -23,7 +23,7 @@ const NOBODYS: [&str; 2] = ["lost+found", ".pickbox-state"];
 pub(super) const IDENTITY: &str = "identity";
 
 /// A host, with changes that can be taken back.
-pub(super) struct Host<'a>(pickbox_host::Host<'a>);
+pub(super) struct Host<'a>(pickbox_base::Host<'a>);
 
 /// A user of the host, with the group of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,19 +77,19 @@ pub(super) enum Former {
 impl Host<'static> {
     /// The host on which this program runs.
     pub(super) fn real() -> Self {
-        Self(pickbox_host::Host::real())
+        Self(pickbox_base::Host::real())
     }
 }
 
 #[cfg(test)]
 impl<'a> Host<'a> {
-    pub(super) fn in_directory(root: &Path, programs: &'a pickbox_host::Programs<'a>) -> Self {
-        Self(pickbox_host::Host::in_directory(root, programs))
+    pub(super) fn in_directory(root: &Path, programs: &'a pickbox_base::Programs<'a>) -> Self {
+        Self(pickbox_base::Host::in_directory(root, programs))
     }
 }
 
 impl<'a> Deref for Host<'a> {
-    type Target = pickbox_host::Host<'a>;
+    type Target = pickbox_base::Host<'a>;
 
     fn deref(&self) -> &Self::Target {
         &self.0

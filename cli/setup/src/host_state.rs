@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use pickbox_base::exit::CliError;
+use pickbox_base::installed::instance::Instance;
+use pickbox_base::settings::config::{Configuration, SETTINGS_DIR};
+use pickbox_base::settings::options::{DaemonOptions, default_state_dir};
+use pickbox_base::settings::system_paths::SystemPaths;
 use pickbox_daemon::joining;
-use pickbox_host::exit::CliError;
-use pickbox_host::installed::instance::Instance;
-use pickbox_host::settings::config::{Configuration, SETTINGS_DIR};
-use pickbox_host::settings::options::{DaemonOptions, default_state_dir};
-use pickbox_host::settings::system_paths::SystemPaths;
 use pickbox_raft::core::ids::ClusterId;
 
 use crate::addresses::{self, Address};

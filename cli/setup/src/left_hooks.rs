@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use pickbox_base::text::output::say;
 use pickbox_hooks::readers::HookCopy;
 use pickbox_hooks::registry::HookRegistry;
-use pickbox_host::text::output::say;
 use pickbox_raft::terminal::shell_word;
 use serde::Serialize;
 

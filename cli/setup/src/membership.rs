@@ -4,9 +4,9 @@ use pickbox_admin::StatusReport;
 use pickbox_admin::advice::Place;
 use pickbox_admin::node_report::Reached;
 use pickbox_admin::status::MemberRole;
+use pickbox_base::installed::mark::adviser_of;
+use pickbox_base::settings::options::DaemonOptions;
 use pickbox_client::ask::fetch_status;
-use pickbox_host::installed::mark::adviser_of;
-use pickbox_host::settings::options::DaemonOptions;
 use pickbox_raft::terminal::shell_path;
 
 use crate::host_state::ExistingNode;

@@ -1,7 +1,7 @@
 //! `--missing-account`: accounts that this host is not meant to have, on a new node or an existing one.
 
-use pickbox_host::exit::CliError;
-use pickbox_host::installed::instance::Instance;
+use pickbox_base::exit::CliError;
+use pickbox_base::installed::instance::Instance;
 use pickbox_store::owner::MissingAccount;
 
 use crate::groups::settings_text;

@@ -7,7 +7,7 @@
 
 use std::path::{Path, PathBuf};
 
-use pickbox_host::settings::system_paths::SystemPaths;
+use pickbox_base::settings::system_paths::SystemPaths;
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::ignored::OWN;
 

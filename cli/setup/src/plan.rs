@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use pickbox_admin::mirror::ClusterOwners;
-use pickbox_host::exit::CliError;
-use pickbox_host::settings::addresses::{parse_ip, parse_name};
-use pickbox_host::settings::options::{ADMIN_PORT_ABOVE, DaemonOptions, default_state_dir};
+use pickbox_base::exit::CliError;
+use pickbox_base::settings::addresses::{parse_ip, parse_name};
+use pickbox_base::settings::options::{ADMIN_PORT_ABOVE, DaemonOptions, default_state_dir};
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::owner::AccountMapping;
 

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_host::exit::CliError;
-use pickbox_host::settings::options::{DASHBOARD_PORT, DaemonOptions, PortOrigin};
+use pickbox_base::exit::CliError;
+use pickbox_base::settings::options::{DASHBOARD_PORT, DaemonOptions, PortOrigin};
 
 use crate::host_state::HostState;
 

@@ -4,12 +4,12 @@
 //! overrides those of a drop-in file, and the settings may say `bootstrap`.
 
 use pickbox_admin::status::Role;
+use pickbox_base::exit::CliError;
+use pickbox_base::installed::instance::Instance;
+use pickbox_base::installed::nodes;
 use pickbox_client::ask::fetch_status;
 use pickbox_daemon::one_start::REJOIN_TOKEN;
 use pickbox_daemon::readmission::{MARK, Readmission};
-use pickbox_host::exit::CliError;
-use pickbox_host::installed::instance::Instance;
-use pickbox_host::installed::nodes;
 use pickbox_raft::token::Token;
 
 use crate::host::Host;

@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 
 use pickbox_admin::StatusReport;
 use pickbox_admin::status::MemberReport;
+use pickbox_base::exit::CliError;
+use pickbox_base::installed::instance::Instance;
+use pickbox_base::installed::nodes;
+use pickbox_base::settings::options::DaemonOptions;
 use pickbox_client::ask;
-use pickbox_host::exit::CliError;
-use pickbox_host::installed::instance::Instance;
-use pickbox_host::installed::nodes;
-use pickbox_host::settings::options::DaemonOptions;
 use pickbox_raft::token::Token;
 
 use crate::host::Host;

@@ -5,13 +5,13 @@ use std::fmt::Write;
 use std::path::Path;
 
 use pickbox_admin::StatusReport;
+use pickbox_base::exit::CliError;
+use pickbox_base::installed::instance::Instance;
+use pickbox_base::installed::{installed_mirrors, installed_nodes};
+use pickbox_base::settings::options::DaemonOptions;
+use pickbox_base::text::output::{harmless, show, show_json};
 use pickbox_client::ask::{self, ADDRESS_DEFAULT, Output};
 use pickbox_client::rules;
-use pickbox_host::exit::CliError;
-use pickbox_host::installed::instance::Instance;
-use pickbox_host::installed::{installed_mirrors, installed_nodes};
-use pickbox_host::settings::options::DaemonOptions;
-use pickbox_host::text::output::{harmless, show, show_json};
 use pickbox_raft::terminal::{shell_path, shell_word};
 use pickbox_store::owner::AccountMapping;
 use serde::Serialize;

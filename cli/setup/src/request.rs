@@ -4,11 +4,11 @@ use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
 use pickbox_admin::mirror::ClusterOwners;
+use pickbox_base::exit::CliError;
+use pickbox_base::installed::instance::Instance;
+use pickbox_base::text::output::say;
+use pickbox_base::text::text_input;
 use pickbox_daemon::joining;
-use pickbox_host::exit::CliError;
-use pickbox_host::installed::instance::Instance;
-use pickbox_host::text::output::say;
-use pickbox_host::text::text_input;
 use pickbox_raft::token::Token;
 
 use crate::host::Host;

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use pickbox_admin::StatusReport;
 use pickbox_admin::mirror::ClusterOwners;
-use pickbox_host::exit::CliError;
-use pickbox_host::installed::instance::Instance;
-use pickbox_host::installed::nodes::InstalledNode;
+use pickbox_base::exit::CliError;
+use pickbox_base::installed::instance::Instance;
+use pickbox_base::installed::nodes::InstalledNode;
 use pickbox_store::ignored::OWN;
 
 use crate::host::Host;

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use pickbox_admin::StatusReport;
+use pickbox_base::exit::CliError;
+use pickbox_base::installed::instance::Instance;
+use pickbox_base::installed::nodes::admin;
+use pickbox_base::settings::options::DaemonOptions;
+use pickbox_base::text::output::say;
 use pickbox_client::ask;
-use pickbox_host::exit::CliError;
-use pickbox_host::installed::instance::Instance;
-use pickbox_host::installed::nodes::admin;
-use pickbox_host::settings::options::DaemonOptions;
-use pickbox_host::text::output::say;
 use pickbox_raft::clock;
 
 use crate::host::Host;

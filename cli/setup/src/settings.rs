@@ -2,10 +2,10 @@
 
 use std::fmt::Write;
 
-use pickbox_host::exit::CliError;
-use pickbox_host::installed::instance::Instance;
-use pickbox_host::settings::config::Configuration;
-use pickbox_host::settings::options::DaemonOptions;
+use pickbox_base::exit::CliError;
+use pickbox_base::installed::instance::Instance;
+use pickbox_base::settings::config::Configuration;
+use pickbox_base::settings::options::DaemonOptions;
 use pickbox_store::owner::AccountMapping;
 use toml::Value;
 
@@ -88,7 +88,7 @@ pub(super) fn is_own(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_host::settings::config;
+    use pickbox_base::settings::config;
 
     use super::*;
 

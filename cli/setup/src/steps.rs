@@ -4,10 +4,10 @@ use std::fmt;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use pickbox_host::exit::CliError;
-use pickbox_host::files;
-use pickbox_host::steps::{Procedure, Transcript};
-use pickbox_host::text::output::say;
+use pickbox_base::exit::CliError;
+use pickbox_base::files;
+use pickbox_base::steps::{Procedure, Transcript};
+use pickbox_base::text::output::say;
 use pickbox_raft::token::Token;
 
 use crate::host::{Account, Former, Host, ROOT};

@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use pickbox_host::exit::CliError;
-use pickbox_host::files::{self, Directory, PUBLIC_DIRECTORY};
-use pickbox_host::installed::instance::Instance;
-use pickbox_host::installed::mirrors::InstalledMirror;
-use pickbox_host::installed::{nodes, undone};
-use pickbox_host::settings::options::DaemonOptions;
-use pickbox_host::text::output::say;
+use pickbox_base::exit::CliError;
+use pickbox_base::files::{self, Directory, PUBLIC_DIRECTORY};
+use pickbox_base::installed::instance::Instance;
+use pickbox_base::installed::mirrors::InstalledMirror;
+use pickbox_base::installed::{nodes, undone};
+use pickbox_base::settings::options::DaemonOptions;
+use pickbox_base::text::output::say;
 use pickbox_raft::terminal::shell_path;
 
 use crate::host::Host;

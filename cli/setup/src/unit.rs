@@ -3,11 +3,11 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use pickbox_host::exit::CliError;
-use pickbox_host::installed::instance::{Instance, STATE_DIR};
-use pickbox_host::settings::options::DaemonOptions;
-use pickbox_host::settings::system_paths::SystemPaths;
-use pickbox_host::systemd::UnitProperties;
+use pickbox_base::exit::CliError;
+use pickbox_base::installed::instance::{Instance, STATE_DIR};
+use pickbox_base::settings::options::DaemonOptions;
+use pickbox_base::settings::system_paths::SystemPaths;
+use pickbox_base::systemd::UnitProperties;
 use pickbox_raft::terminal::shell_path;
 
 use crate::host::Host;

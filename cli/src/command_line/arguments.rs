@@ -1,8 +1,8 @@
 //! Turns the arguments of a program into the structure of their command.
 
 use argh::FromArgs;
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output;
 use pickbox_store::agreed::level::VERSION;
 
 use crate::command_line::description::Command;

@@ -3,11 +3,11 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::settings::options::DaemonArguments;
+use pickbox_base::text::{output, words};
 use pickbox_daemon::{accounts, start};
 use pickbox_hooks::unstarted;
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::settings::options::DaemonArguments;
-use pickbox_host::text::{output, words};
 use pickbox_supervisor::stop_order;
 
 use crate::command_line::arguments::{self, Parsed};

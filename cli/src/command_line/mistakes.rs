@@ -1,7 +1,7 @@
 //! Says what is wrong with a command line, and what was probably meant.
 
-use pickbox_host::exit::CliError;
-use pickbox_host::text::suggest;
+use pickbox_base::exit::CliError;
+use pickbox_base::text::suggest;
 use pickbox_raft::terminal::shell_word;
 
 use crate::command_line::description::{Command, Flag, Operand, subcommands};

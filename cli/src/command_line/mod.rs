@@ -11,8 +11,8 @@ pub mod synopsis;
 pub mod tool;
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_base::settings::options::DaemonArguments;
 use pickbox_client::SharedFlags;
-use pickbox_host::settings::options::DaemonArguments;
 
 use crate::command_line::description::{Command, Flag, collect, flags_of};
 use crate::commands::approve::ApproveArguments;
@@ -69,8 +69,8 @@ use crate::commands::undo::UndoArguments;
 use crate::commands::wait::WaitArguments;
 use crate::commands::watch::WatchArguments;
 use crate::commands::why::WhyArguments;
-use pickbox_site::host::HostArguments;
-use pickbox_site::service::ServiceArguments;
+use pickbox_provision::host::HostArguments;
+use pickbox_provision::service::ServiceArguments;
 
 /// Pickbox keeps a folder the same on several hosts.
 #[derive(Debug, FromArgs, ArgsInfo)]

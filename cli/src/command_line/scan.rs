@@ -3,7 +3,7 @@
 //! `argh` converts the values. It would take `help` for a flag wherever it stands and `-` for an unknown one,
 //! and it cannot share flags between commands, so it gets the words only after they are sorted.
 
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 
 use crate::command_line::description::{Command, Flag, subcommands};
 use crate::command_line::mistakes;

@@ -5,12 +5,12 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::process::ExitCode;
 
+use pickbox_base::exit::CliError;
+use pickbox_base::installed;
+use pickbox_base::text::{output, words};
 use pickbox_client::SharedFlags;
 use pickbox_daemon::accounts;
-use pickbox_host::exit::CliError;
-use pickbox_host::installed;
-use pickbox_host::text::{output, words};
-use pickbox_site::{host, service};
+use pickbox_provision::{host, service};
 use pickbox_supervisor::{CgroupEntry, Reaper, Trial, UnitKiller, UnitRunner, guard, resumer};
 
 use crate::command_line::arguments::{self, Parsed};

@@ -2,10 +2,10 @@
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::node::Freshness;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::{show_json, show_text};
 use pickbox_client::services::change_service;
 use pickbox_client::{LocatedService, SharedFlags, find_service};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{show_json, show_text};
 use pickbox_store::services::{HostTrouble, LostAction, ServiceAction};
 
 use crate::shared::holds::pins::ServicePin;

@@ -4,10 +4,10 @@ use argh::{ArgsInfo, FromArgs};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use pickbox_admin::path_text::last_argument;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::show;
 use pickbox_client::ask::{Output, freshness, parse, read_prefix};
 use pickbox_client::{Access, Session, SharedFlags, mounted_file};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::show;
 use pickbox_store::contents::hasher::Hasher;
 use pickbox_store::files::Index;
 

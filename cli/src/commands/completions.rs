@@ -5,9 +5,9 @@
 use std::fmt::Write;
 
 use argh::{ArgsInfo, FromArgValue, FromArgs};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::show;
-use pickbox_host::text::suggest;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::show;
+use pickbox_base::text::suggest;
 
 use crate::command_line::description::{Command, following};
 
@@ -167,7 +167,7 @@ mod tests {
     use std::fs;
     use std::path::{Path, PathBuf};
 
-    use pickbox_host::Host;
+    use pickbox_base::Host;
 
     use super::*;
     use crate::command_line;

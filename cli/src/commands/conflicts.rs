@@ -4,10 +4,10 @@ use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::conflicts::{ConflictList, ConflictReport, CopyPath, SideReport};
 use pickbox_admin::json;
 use pickbox_admin::node::Freshness;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::{show, table};
 use pickbox_client::ask::{Output, ask_ok, freshness, parse, read_prefix};
 use pickbox_client::{Session, SharedFlags};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{show, table};
 
 /// Most pages to ask for: more conflicts than anybody reads.
 const PAGES_MAX: usize = 10_000;

@@ -3,10 +3,10 @@
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::node::VersionReport;
 use pickbox_admin::path_text::last_argument;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::{show, show_json, table};
 use pickbox_client::ask::{Output, freshness, parse, read_prefix};
 use pickbox_client::{Session, SharedFlags};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{show, show_json, table};
 
 use crate::shared::history::pieces::ask_patiently;
 use crate::shared::history::versions::{VERSION_HEAD, say_older, shown_times, version_row};

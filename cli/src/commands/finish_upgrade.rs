@@ -3,11 +3,11 @@
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
 use pickbox_admin::holds::ReportedPath;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::{harmless, show_json, show_text};
 use pickbox_client::ask::{Output, ask_ok};
 use pickbox_client::services::fetch_rules;
 use pickbox_client::{Session, SharedFlags};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{harmless, show_json, show_text};
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::pattern::Pattern;
 use pickbox_store::rules::{Assignment, Following, Rule, ServiceDefaults};

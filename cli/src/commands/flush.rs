@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::duration::seconds;
 use pickbox_client::{Session, SharedFlags};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::duration::seconds;
 
 use crate::shared::waiting::{
     TIMEOUT_SECONDS, awaited_word, flush_with_progress, in_folder, show_index, warn_if_absent,

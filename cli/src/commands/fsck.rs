@@ -1,8 +1,8 @@
 //! `pickbox fsck`: a scrub that also checks the folder and the state of a node.
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_base::exit::{CliError, Exit};
 use pickbox_client::{Session, SharedFlags};
-use pickbox_host::exit::{CliError, Exit};
 
 use crate::shared::disk_check::check;
 

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::files::client::{FileError, Opened};
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::files::Output;
+use pickbox_base::text::output::{Progress, StandardOutput};
 use pickbox_client::ask::freshness;
 use pickbox_client::moment::AtArgument;
 use pickbox_client::{Access, Session, SharedFlags, failed, mounted_file};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::files::Output;
-use pickbox_host::text::output::{Progress, StandardOutput};
 use pickbox_raft::terminal::shell_path;
 use serde::Serialize;
 

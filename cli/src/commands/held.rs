@@ -4,10 +4,10 @@ use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
 use pickbox_admin::advice::Place;
 use pickbox_admin::holds::HoldReport;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::{say, show_json, show_text};
 use pickbox_client::ask::Output;
 use pickbox_client::{HostFolders, Session, SharedFlags};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{say, show_json, show_text};
 use serde::Serialize;
 
 use crate::shared::folder_failure;

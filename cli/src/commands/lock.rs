@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
+use pickbox_base::exit::CliError;
+use pickbox_base::text::duration::seconds;
+use pickbox_base::text::output::{is_watched, say};
 use pickbox_client::barrier::Barrier;
 use pickbox_client::{Access, Session, SharedFlags, mention_service, mounted_lock};
-use pickbox_host::exit::CliError;
-use pickbox_host::text::duration::seconds;
-use pickbox_host::text::output::{is_watched, say};
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::name::RelPath;

@@ -2,11 +2,11 @@
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::files::{EntryReport, NamedEntry};
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::{show, table};
 use pickbox_client::ask::freshness;
 use pickbox_client::moment::AtArgument;
 use pickbox_client::{Access, Session, SharedFlags, service_or_path};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{show, table};
 use pickbox_store::name::Name;
 
 use crate::shared::file_requests::show_json;

@@ -4,9 +4,9 @@
 use std::fmt::Write;
 
 use argh::{ArgsInfo, FromArgValue, FromArgs};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::settings::config;
-use pickbox_host::text::output::show;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::settings::config;
+use pickbox_base::text::output::show;
 use pickbox_store::agreed::level::VERSION;
 
 use crate::command_line::description::{Command, Flag, following};
@@ -123,7 +123,7 @@ fn settings() -> String {
 mod tests {
     use std::fs;
 
-    use pickbox_host::Host;
+    use pickbox_base::Host;
 
     use super::*;
     use crate::command_line;

@@ -6,16 +6,16 @@ use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::client::Target;
 use pickbox_admin::status::{MemberReport, MemberRole, Role};
 use pickbox_admin::{Code, StatusReport};
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::{say, show, show_json, table};
 use pickbox_client::ask::{self, Output};
 use pickbox_client::{Session, SharedFlags, StatusPoll};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{say, show, show_json, table};
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_path;
 use serde::Serialize;
 
 use crate::shared::request_word::one_word;
-use pickbox_site::service::{Departure, before_departure};
+use pickbox_provision::service::{Departure, before_departure};
 
 /// How long to wait for a member that makes no progress.
 const STANDSTILL: Duration = Duration::from_mins(1);

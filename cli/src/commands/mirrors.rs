@@ -2,11 +2,11 @@
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::mirror_report::mirror_table;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::{show_json, show_text};
+use pickbox_base::text::subject::advised;
 use pickbox_client::ask::{Output, ask_ok, fetch_status};
 use pickbox_client::{Session, SharedFlags};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{show_json, show_text};
-use pickbox_host::text::subject::advised;
 use serde::Serialize;
 
 use crate::shared::request_word::one_word;

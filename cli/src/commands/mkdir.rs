@@ -1,8 +1,8 @@
 //! `pickbox mkdir`: creates a directory in the cluster.
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_base::exit::{CliError, Exit};
 use pickbox_client::{Access, Session, SharedFlags, mounted_path};
-use pickbox_host::exit::{CliError, Exit};
 use pickbox_store::files::Step;
 
 use crate::shared::file_requests::{changed, in_words, terms};

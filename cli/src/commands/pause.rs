@@ -1,9 +1,9 @@
 //! `pickbox pause`: nothing goes from the folder to the others or back meanwhile.
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_base::exit::{CliError, Exit};
 use pickbox_client::ask::ask_ok;
 use pickbox_client::{Session, SharedFlags};
-use pickbox_host::exit::{CliError, Exit};
 
 use crate::shared::pause_state::{PauseState, besides, tell, who};
 

@@ -6,9 +6,9 @@ use std::path::Path;
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::files::client::Client;
 use pickbox_admin::node::Freshness;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::Progress;
 use pickbox_client::{Access, NodeClient, Session, SharedFlags, is_older, mounted_path};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::Progress;
 use pickbox_store::agreed::level::Version;
 use pickbox_store::name::RelPath;
 

@@ -5,14 +5,14 @@ use std::thread;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::ClusterVerdict;
+use pickbox_base::exit::{AnyError, CliError, Exit};
+use pickbox_base::installed;
+use pickbox_base::installed::nodes::InstalledNode;
+use pickbox_base::text::output;
+use pickbox_base::text::subject;
 use pickbox_client::ask::fetch_status;
 use pickbox_daemon::one_start;
 use pickbox_daemon::readmission::Readmission;
-use pickbox_host::exit::{AnyError, CliError, Exit};
-use pickbox_host::installed;
-use pickbox_host::installed::nodes::InstalledNode;
-use pickbox_host::text::output;
-use pickbox_host::text::subject;
 use pickbox_raft::core::ids::{LogPosition, NodeId};
 use pickbox_raft::core::members::{Member, Members};
 use pickbox_raft::disk::RealDisk;
@@ -415,7 +415,7 @@ fn in_json(
 
 #[cfg(test)]
 mod tests {
-    use pickbox_host::installed::instance::Instance;
+    use pickbox_base::installed::instance::Instance;
     use pickbox_raft::core::ids::{ClusterId, Epoch, Index, Term};
     use pickbox_raft::core::members::MemberRole;
 

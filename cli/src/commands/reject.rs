@@ -1,9 +1,9 @@
 //! `pickbox reject`: takes held changes back.
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::say;
 use pickbox_client::SharedFlags;
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::say;
 
 use super::restore::restore_pinned;
 use crate::shared::holds::pins::ServicePin;

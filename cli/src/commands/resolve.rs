@@ -9,10 +9,10 @@ use pickbox_admin::Code;
 use pickbox_admin::conflicts::{ConflictReport, CopyPath};
 use pickbox_admin::node::{Freshness, Take};
 use pickbox_admin::path_text::{self, last_argument};
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::{say, show, show_json, show_text};
 use pickbox_client::ask::{Output, ask_ok, path_argument};
 use pickbox_client::{Access, HostFolders, Session, SharedFlags, mention_service, mounted_path};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{say, show, show_json, show_text};
 use pickbox_store::name::RelPath;
 use serde::Serialize;
 

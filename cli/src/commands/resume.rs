@@ -1,9 +1,9 @@
 //! `pickbox resume`: ends a pause.
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_base::exit::{CliError, Exit};
 use pickbox_client::ask::ask_ok;
 use pickbox_client::{Session, SharedFlags};
-use pickbox_host::exit::{CliError, Exit};
 
 use crate::shared::pause_state::{PauseState, besides, tell};
 

@@ -2,8 +2,8 @@
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::node::Freshness;
+use pickbox_base::exit::{CliError, Exit};
 use pickbox_client::{Access, Session, SharedFlags, mention_service, mounted_path};
-use pickbox_host::exit::{CliError, Exit};
 
 use crate::shared::file_requests::{changed, terms};
 

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::{say, show, show_json, table};
 use pickbox_client::ask::ADDRESS_DEFAULT;
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{say, show, show_json, table};
 use pickbox_raft::clock;
 use pickbox_raft::terminal::{shell_path, shell_word};
 use serde::Serialize;

@@ -1,8 +1,8 @@
 //! `pickbox scrub`: a node checks its disk, and the command waits for the result.
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_base::exit::{CliError, Exit};
 use pickbox_client::{Session, SharedFlags};
-use pickbox_host::exit::{CliError, Exit};
 
 use crate::shared::disk_check::check;
 

@@ -1,8 +1,8 @@
 //! `pickbox setup`: installs a node or a mirror as a service.
 
-use pickbox_host::exit::{CliError, Exit};
+use pickbox_base::exit::{CliError, Exit};
 pub(crate) use pickbox_setup::SetupArguments;
 
 pub(crate) fn run(arguments: &SetupArguments) -> Result<Exit, CliError> {
-    pickbox_setup::run(arguments, pickbox_site::service::before_undo)
+    pickbox_setup::run(arguments, pickbox_provision::service::before_undo)
 }

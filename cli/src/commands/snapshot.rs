@@ -5,11 +5,11 @@ mod bytes;
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::files::client::Client;
 use pickbox_admin::node::Freshness;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::{show_json, show_text, table};
+use pickbox_base::text::time_text;
 use pickbox_client::ask::{Output, freshness};
 use pickbox_client::{Session, SharedFlags};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{show_json, show_text, table};
-use pickbox_host::text::time_text;
 use pickbox_store::snapshots::{NamedSnapshot, Schedule, SnapshotChange, SnapshotName};
 use serde::Serialize;
 

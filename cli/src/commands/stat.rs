@@ -3,11 +3,11 @@
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
 use pickbox_admin::files::EntryReport;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::show;
 use pickbox_client::ask::freshness;
 use pickbox_client::moment::AtArgument;
 use pickbox_client::{Access, Session, SharedFlags, mounted_file};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::show;
 use pickbox_store::name::RelPath;
 
 use crate::shared::file_requests::show_json;

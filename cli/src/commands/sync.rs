@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::node::Scope;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::duration::seconds;
 use pickbox_client::{HostFolders, SharedFlags};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::duration::seconds;
 use pickbox_raft::clock;
 
 use self::job::SyncJob;

@@ -8,18 +8,18 @@ use pickbox_admin::client::Target;
 use pickbox_admin::join_tokens::{MirrorTerms, TokenReport};
 use pickbox_admin::mirrors::path_words;
 use pickbox_admin::node::Freshness;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::settings::secret_file::NewFile;
+use pickbox_base::text::duration::seconds;
+use pickbox_base::text::output::{say, show, show_json, table};
 use pickbox_client::ask::{self, Output};
 use pickbox_client::{Access, Session, SharedFlags, mention_service, mounted_path};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::settings::secret_file::NewFile;
-use pickbox_host::text::duration::seconds;
-use pickbox_host::text::output::{say, show, show_json, table};
 use pickbox_raft::token::Token;
 use serde::Serialize;
 use zeroize::Zeroizing;
 
 use crate::shared::request_word::one_word;
-use pickbox_site::folder_tokens;
+use pickbox_provision::folder_tokens;
 
 /// Create, list or revoke the tokens with which new hosts join. A token admits a host to the cluster, or makes it a
 /// mirror.

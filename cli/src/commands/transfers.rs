@@ -3,10 +3,10 @@
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::transfers::transfers_table;
 use pickbox_admin::{Code, StatusReport};
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::{show, show_json};
 use pickbox_client::ask::fetch_status;
 use pickbox_client::{Session, SharedFlags};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{show, show_json};
 
 /// Show the large files that this host is sending or receiving. Each line has the progress, the rate, the time left
 /// and the other hosts.

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::files::txn;
+use pickbox_base::exit::{CliError, Exit};
 use pickbox_client::{Session, SharedFlags};
-use pickbox_host::exit::{CliError, Exit};
 use pickbox_store::files::Step;
 
 use crate::shared::file_requests::{changed, in_words, tokens};

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::node::Scope;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::duration::seconds;
 use pickbox_client::{Session, SharedFlags};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::duration::seconds;
 use pickbox_raft::clock;
 
 use crate::shared::waiting::{Receivers, TIMEOUT_SECONDS, awaited_word, in_folder, show_index};

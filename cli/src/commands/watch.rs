@@ -3,12 +3,12 @@
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::files::{WatchLine, WatchedChange};
 use pickbox_admin::node::Freshness;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::show;
+use pickbox_base::text::time_text;
 use pickbox_client::{
     Access, NodeClient, Session, SharedFlags, failed, mention_service, mounted_path,
 };
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::show;
-use pickbox_host::text::time_text;
 use pickbox_raft::clock;
 use pickbox_store::files::Index;
 

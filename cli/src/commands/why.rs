@@ -4,10 +4,10 @@ use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::advice::needs_folder;
 use pickbox_admin::node::Freshness;
 use pickbox_admin::why::{advised_text, text};
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::{show_json, show_text};
 use pickbox_client::ask::{Output, ask_ok, parse, path_argument};
 use pickbox_client::{Access, Session, SharedFlags, service_or_path};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{show_json, show_text};
 use pickbox_store::why::{Disk, FileOnDisk, Reason, WhyReport};
 
 use pickbox_store::folder::processes;

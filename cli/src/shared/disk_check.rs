@@ -3,11 +3,11 @@
 use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::table::bytes_words;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::{Progress, show_json, show_text};
+use pickbox_base::text::subject::advised;
 use pickbox_client::StatusPoll;
 use pickbox_client::ask::{Output, ask_ok};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{Progress, show_json, show_text};
-use pickbox_host::text::subject::advised;
 use pickbox_store::scrub::{Findings, ScrubReport};
 
 pub(crate) fn check(request: &str, target: &Target, output: Output) -> Result<Exit, CliError> {

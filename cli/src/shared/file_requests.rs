@@ -3,9 +3,9 @@
 //! A command under `pickbox lock` finds the token of the lock in its environment ([`TOKENS`]), and sends it with each change.
 
 use pickbox_admin::files::Terms;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::{self, say};
 use pickbox_client::{Session, SharedFlags};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{self, say};
 use pickbox_store::files::{Expect, Index, Step};
 use pickbox_supervisor::TOKENS;
 use serde::Serialize;

@@ -1,10 +1,10 @@
 //! The path that `pickbox hook add` and `pickbox run` follow.
 
 use pickbox_admin::node::Freshness;
+use pickbox_base::exit::CliError;
+use pickbox_base::text::output::say;
 use pickbox_client::{Access, Session, SharedFlags, mention_service};
 use pickbox_hooks::Route;
-use pickbox_host::exit::CliError;
-use pickbox_host::text::output::say;
 use pickbox_store::name::RelPath;
 
 /// Reads the word, and warns if it leads to nothing. Missing rights are reported here, and not as an endless wait.

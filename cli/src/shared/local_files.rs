@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use pickbox_admin::limits::LINE_BYTES_MAX;
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 use rustix::fs::Mode;
 
 /// Content to read.

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use pickbox_admin::node::{Freshness, Scope};
 use pickbox_admin::{Code, services};
+use pickbox_base::exit::CliError;
 use pickbox_client::Session;
 use pickbox_client::ask::{ask_ok, parse};
-use pickbox_host::exit::CliError;
 use pickbox_store::name::RelPath;
 use pickbox_store::services::{LostAction, LostReport, LostRequest};
 

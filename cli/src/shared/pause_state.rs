@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use pickbox_admin::client::Target;
 use pickbox_admin::node_report::{NodeReport, Reached};
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::{show_json, show_text};
+use pickbox_base::text::subject::advised;
 use pickbox_client::StatusPoll;
 use pickbox_client::ask::Output;
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{show_json, show_text};
-use pickbox_host::text::subject::advised;
 use pickbox_raft::clock;
 use serde::Serialize;
 

@@ -1,6 +1,6 @@
 //! A name or an address as a word of a request.
 
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 
 /// Checks an argument that must be one word of a request.
 pub(crate) fn one_word(text: &str) -> Result<&str, CliError> {

@@ -14,11 +14,11 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use pickbox_admin::client::Target;
+use pickbox_base::Host;
+use pickbox_base::exit::CliError;
+use pickbox_base::host_addresses::HostAddresses;
 use pickbox_client::ask::fetch_status;
 use pickbox_client::services::fetch_listed;
-use pickbox_host::Host;
-use pickbox_host::exit::CliError;
-use pickbox_host::host_addresses::HostAddresses;
 use pickbox_raft::{address, names};
 use pickbox_store::name::RelPath;
 use pickbox_store::requests::Freshness;

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded, unbounded};
 use pickbox_admin::client::Target;
+use pickbox_base::exit::CliError;
 use pickbox_client::ask::with_client;
 use pickbox_client::barrier::Barrier;
 use pickbox_client::services::{change_service, fetch_listed};
-use pickbox_host::exit::CliError;
 use pickbox_store::name::RelPath;
 use pickbox_store::requests::{Freshness, Scope};
 use pickbox_store::services::{ListedService, MoveFailure, ServiceAction};

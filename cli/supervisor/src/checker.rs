@@ -12,10 +12,10 @@ use std::{env, fs};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TryRecvError, bounded};
 use nix::unistd::{Uid, User};
-use pickbox_host::exit::CliError;
-use pickbox_host::files::{self, PRIVATE_FILE};
-use pickbox_host::program;
-use pickbox_host::text::output::say;
+use pickbox_base::exit::CliError;
+use pickbox_base::files::{self, PRIVATE_FILE};
+use pickbox_base::program;
+use pickbox_base::text::output::say;
 use pickbox_raft::clock;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::{Mode, fchmod};

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use pickbox_host::Host;
-use pickbox_host::exit::CliError;
+use pickbox_base::Host;
+use pickbox_base::exit::CliError;
 use serde::Deserialize;
 
 /// The programs, each with a file that exists once it has had a container in this boot.

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use pickbox_admin::service_words::trouble_words;
-use pickbox_host::Host;
-use pickbox_host::installed::service_layout::{DataMount, ServiceLayout};
+use pickbox_base::Host;
+use pickbox_base::installed::service_layout::{DataMount, ServiceLayout};
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::services::{ServiceParts, ServiceRecord, TurnEnd};

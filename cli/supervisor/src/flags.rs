@@ -4,8 +4,8 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use pickbox_admin::Code;
-use pickbox_host::exit::CliError;
-use pickbox_host::text::duration;
+use pickbox_base::exit::CliError;
+use pickbox_base::text::duration;
 use pickbox_store::files::LOCK_TTL_MS;
 
 const RANGE: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_mins(1);

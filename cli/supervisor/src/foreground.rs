@@ -8,7 +8,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
-use pickbox_host::text::output::{self, say};
+use pickbox_base::text::output::{self, say};
 use pickbox_raft::clock;
 use rustix::process::{Signal, getpgid, getpid, kill_current_process_group, kill_process};
 

@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crossbeam_channel::{RecvTimeoutError, Sender, bounded};
+use pickbox_base::Host;
+use pickbox_base::exit::CliError;
+use pickbox_base::installed::service_layout::ServiceLayout;
 use pickbox_client::services::{change_service, fetch_listed};
-use pickbox_host::Host;
-use pickbox_host::exit::CliError;
-use pickbox_host::installed::service_layout::ServiceLayout;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::folder::processes;
 use pickbox_store::requests::Freshness;

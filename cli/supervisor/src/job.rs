@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use pickbox_host::text::output::is_watched;
+use pickbox_base::text::output::is_watched;
 use pickbox_raft::clock;
 use pickbox_store::name::RelPath;
 use rustix::process::{

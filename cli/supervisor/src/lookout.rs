@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use pickbox_admin::StatusReport;
+use pickbox_base::exit::CliError;
 use pickbox_client::ask::fetch_status;
-use pickbox_host::exit::CliError;
 use pickbox_raft::clock;
 use pickbox_store::agreed::level::Level;
 use pickbox_store::problem_kind::ProblemKind;

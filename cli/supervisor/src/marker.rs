@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
-use pickbox_host::files::{self, Directory, PRIVATE_FILE};
+use pickbox_base::files::{self, Directory, PRIVATE_FILE};
 use rustix::process::RawPid;
 
 use crate::processes::{ProcessGroups, ProcessStat};

@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Sender, bounded};
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 use pickbox_raft::clock;
 use pickbox_store::cuts::limit::PauseLimit;
 use pickbox_store::files::Index;

@@ -10,8 +10,8 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
-use pickbox_host::exit::CliError;
-use pickbox_host::text::output::say;
+use pickbox_base::exit::CliError;
+use pickbox_base::text::output::say;
 use pickbox_raft::clock;
 use rustix::process::{
     Pid, Signal, WaitOptions, WaitStatus, getpgrp, getpid, getppid, kill_process,

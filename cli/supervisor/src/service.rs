@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 use std::{env, io};
 
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 use pickbox_store::name::RelPath;
 use pickbox_store::services::{HostTrouble, is_service_name};
 use rustix::process::Pid;

@@ -9,9 +9,9 @@ mod watch;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use pickbox_host::Host;
-use pickbox_host::installed::installed_nodes;
-use pickbox_host::installed::service_layout::{NOTES, ServiceLayout, note_path};
+use pickbox_base::Host;
+use pickbox_base::installed::installed_nodes;
+use pickbox_base::installed::service_layout::{NOTES, ServiceLayout, note_path};
 use pickbox_raft::terminal::shell_word;
 use serde::{Deserialize, Serialize};
 

@@ -8,8 +8,8 @@ use std::{fs, io};
 
 use nix::sys::signal::{SigSet, SigmaskHow};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
-use pickbox_host::exit::CliError;
-use pickbox_host::threads::start_detached;
+use pickbox_base::exit::CliError;
+use pickbox_base::threads::start_detached;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::{RawPid, Signal};
 use rustix::time::Timespec;

@@ -10,8 +10,8 @@ use std::fs;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use pickbox_host::Host;
-use pickbox_host::notify::Notifier;
+use pickbox_base::Host;
+use pickbox_base::notify::Notifier;
 use pickbox_raft::clock;
 
 use crate::processes::ProcessStat;

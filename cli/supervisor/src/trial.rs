@@ -5,9 +5,9 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use pickbox_host::Host;
-use pickbox_host::exit::CliError;
-use pickbox_host::text::output::show_json;
+use pickbox_base::Host;
+use pickbox_base::exit::CliError;
+use pickbox_base::text::output::show_json;
 use rustix::thread::{CapabilitySet, capabilities};
 use serde::{Deserialize, Serialize};
 

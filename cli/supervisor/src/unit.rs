@@ -19,10 +19,10 @@ use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 use std::{fs, io};
 
-use pickbox_host::Host;
-use pickbox_host::exit::CliError;
-use pickbox_host::installed::service_layout::{ServiceLayout, data_paths};
-use pickbox_host::text::output::say;
+use pickbox_base::Host;
+use pickbox_base::exit::CliError;
+use pickbox_base::installed::service_layout::{ServiceLayout, data_paths};
+use pickbox_base::text::output::say;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::{shell_path, shell_word};
 use pickbox_store::name::RelPath;

@@ -1,7 +1,7 @@
 //! Configuration files: of a daemon, of a local cluster.
 
+use pickbox_base::settings::config::probe;
 use pickbox_cli::probe_cluster;
-use pickbox_host::settings::config::probe;
 
 /// A file is refused with a line and a sentence, or what is in force can be written into a file that says
 /// the same.

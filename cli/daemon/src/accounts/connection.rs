@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crossbeam_channel::{RecvTimeoutError, Sender, bounded};
 use pickbox_admin::GroupSource;
-use pickbox_host::threads::start_detached;
+use pickbox_base::threads::start_detached;
 use pickbox_raft::names::HostAnswer;
 use pickbox_store::folder::{AccountQuery, AccountReply};
 

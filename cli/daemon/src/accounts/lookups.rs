@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, Sender, bounded};
-use pickbox_host::threads::start_detached;
+use pickbox_base::threads::start_detached;
 use pickbox_raft::clock;
 use pickbox_store::folder::{AccountQuery, AccountReply, LOOKUPS_MAX, NameService, Patience};
 use rustix::io::Errno;

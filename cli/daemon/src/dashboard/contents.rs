@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::str::FromStr;
 
 use pickbox_admin::http::Exchange;
+use pickbox_base::exit::CliError;
+use pickbox_base::text::unified_diff::hunks;
 use pickbox_client::NodeClient;
-use pickbox_host::exit::CliError;
-use pickbox_host::text::unified_diff::hunks;
 use pickbox_store::content_id::ContentId;
 use serde_json::{Value, json};
 

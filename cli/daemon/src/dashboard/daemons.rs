@@ -9,8 +9,8 @@ use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use pickbox_admin::Code;
+use pickbox_base::exit::CliError;
 use pickbox_client::ask::ask_within;
-use pickbox_host::exit::CliError;
 use pickbox_raft::credentials::{self, Uid};
 use serde::Serialize;
 

@@ -4,7 +4,7 @@ use std::io::{self, BufRead};
 use std::net::SocketAddr;
 
 use pickbox_admin::path_text::{from_line, to_json};
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 use serde::Serialize;
 
 use super::action::ToolLine;

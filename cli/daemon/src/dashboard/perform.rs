@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use pickbox_admin::StatusReport;
+use pickbox_base::exit::CliError;
 use pickbox_client::ask::fetch_status;
-use pickbox_host::exit::CliError;
 use pickbox_raft::credentials::Uid;
 use pickbox_store::name::RelPath;
 use serde::{Deserialize, Serialize};

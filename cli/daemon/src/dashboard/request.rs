@@ -5,7 +5,7 @@ use std::str::FromStr;
 use pickbox_admin::http::head::Method;
 use pickbox_admin::http::{Get, WORKER_PATH};
 use pickbox_admin::{Code, dashboard, path_text};
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{Depth, TreeQuery};

@@ -6,8 +6,8 @@ use std::os::unix::process::CommandExt;
 use std::process::{ChildStdout, Command, Stdio};
 
 use crossbeam_channel::bounded;
-use pickbox_host::exit::CliError;
-use pickbox_host::threads::start_detached;
+use pickbox_base::exit::CliError;
+use pickbox_base::threads::start_detached;
 use pickbox_raft::credentials::Uid;
 
 use super::action::ToolLine;

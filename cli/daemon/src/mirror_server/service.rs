@@ -6,7 +6,7 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, Sender, after, bounded, never, select};
 use pickbox_admin::engine_request;
 use pickbox_admin::mirror::{ClusterOwners, Hello, NodeAddress};
-use pickbox_host::threads::start_detached;
+use pickbox_base::threads::start_detached;
 use pickbox_raft::api::Command;
 use pickbox_raft::clock;
 use pickbox_raft::core::ids::Epoch;

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 use pickbox_admin::limits::SHARED_REQUESTS_MAX;
 use pickbox_admin::{Code, GroupSource, Node, Refusal, Request, Ticket, engine_request};
-use pickbox_host::threads::start_detached;
+use pickbox_base::threads::start_detached;
 use pickbox_raft::clock;
 use pickbox_store::files::FileQuery;
 use pickbox_store::folder::Folder;

@@ -6,9 +6,9 @@ use pickbox_admin::StatusReport;
 use pickbox_admin::advice::Adviser;
 use pickbox_admin::service_briefs::{Availability, ServiceBrief};
 use pickbox_admin::service_words::{takeover_headline, takeover_words};
-use pickbox_host::installed::mark::adviser_of;
-use pickbox_host::text::output::harmless;
-use pickbox_host::text::time_text;
+use pickbox_base::installed::mark::adviser_of;
+use pickbox_base::text::output::harmless;
+use pickbox_base::text::time_text;
 use pickbox_store::hook_status::{HookState, HookStep};
 
 use super::summary::{StatusSummary, as_hold};

@@ -5,10 +5,10 @@ use std::time::Duration;
 use pickbox_admin::problems::Problem;
 use pickbox_admin::status::Role;
 use pickbox_admin::{ClusterVerdict, StatusReport};
+use pickbox_base::exit::CliError;
+use pickbox_base::installed::undone::undone_folders;
 use pickbox_client::ask::with_client;
 use pickbox_client::services::fetch_listed;
-use pickbox_host::exit::CliError;
-use pickbox_host::installed::undone::undone_folders;
 use pickbox_store::requests::Freshness;
 use pickbox_store::services::{ListedService, Takeover};
 

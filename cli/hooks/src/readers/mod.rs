@@ -7,8 +7,8 @@ mod settings;
 
 use std::path::{Path, PathBuf};
 
+use pickbox_base::installed::installed_nodes;
 use pickbox_client::physical;
-use pickbox_host::installed::installed_nodes;
 use pickbox_raft::terminal::shell_path;
 use serde::Serialize;
 

@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use crossbeam_channel::{RecvTimeoutError, Sender, bounded};
 use pickbox_admin::{Admin, ServerOptions, Stopper, fits_socket};
-use pickbox_host::exit::CliError;
-use pickbox_host::threads::ThreadGroup;
+use pickbox_base::exit::CliError;
+use pickbox_base::threads::ThreadGroup;
 use pickbox_raft::clock;
 
 use self::node::MirrorNode;

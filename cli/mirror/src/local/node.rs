@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use pickbox_admin::node::Scope;
 use pickbox_admin::{Code, Node, Refusal, Reply, Request, Ticket};
-use pickbox_copies::ReplacedFiles;
+use pickbox_checkout::ReplacedFiles;
 use pickbox_raft::clock;
 use pickbox_store::files::{FileAnswer, FileQuery, FileRefusal, Index};
 use pickbox_store::name::RelPath;

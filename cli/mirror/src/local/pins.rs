@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use pickbox_copies::ReplacedFiles;
+use pickbox_checkout::ReplacedFiles;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::files::Index;
 use pickbox_store::folder::File;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use std::time::Instant;
 
-use pickbox_copies::ReplacedFiles;
+use pickbox_checkout::ReplacedFiles;
 use pickbox_store::files::{Entry, FileChange, Index, LISTING_MAX};
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{Depth, PastEntry, TreePage, TreeQuery};

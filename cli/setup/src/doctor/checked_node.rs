@@ -4,12 +4,12 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use pickbox_admin::StatusReport;
+use pickbox_base::exit::CliError;
+use pickbox_base::installed;
+use pickbox_base::installed::instance::Instance;
+use pickbox_base::installed::nodes::InstalledNode;
+use pickbox_base::settings::config::{Configuration, Variables, holds_state};
 use pickbox_client::ask::ADDRESS_DEFAULT;
-use pickbox_host::exit::CliError;
-use pickbox_host::installed;
-use pickbox_host::installed::instance::Instance;
-use pickbox_host::installed::nodes::InstalledNode;
-use pickbox_host::settings::config::{Configuration, Variables, holds_state};
 use pickbox_raft::terminal::shell_word;
 
 use super::DoctorArguments;

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use pickbox_admin::StatusReport;
 use pickbox_admin::advice::{Adviser, Place, Route};
+use pickbox_base::exit::CliError;
+use pickbox_base::settings::options::ADMIN_PORT_ABOVE;
 use pickbox_client::ask;
-use pickbox_host::exit::CliError;
-use pickbox_host::settings::options::ADMIN_PORT_ABOVE;
 use pickbox_raft::clock;
 use pickbox_store::agreed::level::VERSION;
 

@@ -9,9 +9,9 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::time::Duration;
 
+use pickbox_base::files::{Directory, PRIVATE_DIRECTORY, PRIVATE_FILE};
+use pickbox_base::installed::mark::adviser_of;
 use pickbox_daemon::joining;
-use pickbox_host::files::{Directory, PRIVATE_DIRECTORY, PRIVATE_FILE};
-use pickbox_host::installed::mark::adviser_of;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::folder::Folder;

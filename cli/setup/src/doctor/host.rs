@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use pickbox_base::Host;
 use pickbox_daemon::kernel::KernelSupport;
-use pickbox_host::Host;
 use pickbox_watch::{WatchBudget, budget, instances_max};
 use rustix::process::{Resource, getrlimit};
 

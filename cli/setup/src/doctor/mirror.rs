@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use pickbox_admin::StatusReport;
 use pickbox_admin::client::{Address, Target};
+use pickbox_base::installed::{installed_mirrors, installed_nodes};
+use pickbox_base::settings::options::default_state_dir;
 use pickbox_client::ask::fetch_status;
 use pickbox_client::physical;
-use pickbox_host::installed::{installed_mirrors, installed_nodes};
-use pickbox_host::settings::options::default_state_dir;
 use pickbox_mirror::is_of_mirror;
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::mirror_status::MirrorStatus;

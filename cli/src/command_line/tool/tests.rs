@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 use proptest::prelude::*;
 
 use super::{convert, run};

@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{say, show_json};
-use pickbox_host::text::question;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::{say, show_json};
+use pickbox_base::text::question;
 
 use super::layout::Layout;
 use super::{Form, process};

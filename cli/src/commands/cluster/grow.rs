@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use pickbox_admin::members::NodeName;
 use pickbox_admin::status::StatusReport;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::settings::options::ADMIN_PORT_ABOVE;
+use pickbox_base::text::output::say;
 use pickbox_client::ask;
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::settings::options::ADMIN_PORT_ABOVE;
-use pickbox_host::text::output::say;
 use pickbox_raft::terminal::shell_path;
 
 use super::layout::{Layout, LocalNode, Ports, admin_host};

@@ -5,9 +5,9 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
-use pickbox_host::exit::CliError;
-use pickbox_host::settings::options::{ADMIN_PORT_ABOVE, default_state_dir};
-use pickbox_host::text::text_input;
+use pickbox_base::exit::CliError;
+use pickbox_base::settings::options::{ADMIN_PORT_ABOVE, default_state_dir};
+use pickbox_base::text::text_input;
 use pickbox_raft::terminal::shell_path;
 use serde::{Deserialize, Serialize};
 

@@ -15,10 +15,10 @@ use std::time::Duration;
 use argh::{ArgsInfo, FromArgValue, FromArgs};
 use pickbox_admin::client::{Address, Target};
 use pickbox_admin::{ClusterVerdict, StatusReport, json};
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::{say, show, show_json, table};
+use pickbox_base::text::suggest;
 use pickbox_client::ask;
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{say, show, show_json, table};
-use pickbox_host::text::suggest;
 use serde::Serialize;
 
 use crate::commands::status::{self, exit_of};

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_word;
 use rustix::net::sockopt::socket_peercred;
@@ -60,7 +60,7 @@ pub(crate) fn spawn(node: &LocalNode, mode: LaunchMode) -> Result<Started, CliEr
     let mut command = Command::new(&program);
     command.args(arguments(&program, node, mode));
     // Such a variable would give all nodes the same value.
-    for name in pickbox_host::settings::config::Variables::names() {
+    for name in pickbox_base::settings::config::Variables::names() {
         command.env_remove(name);
     }
     // Its own process group, so that Ctrl-C in this terminal does not reach it.

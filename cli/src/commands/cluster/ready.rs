@@ -4,9 +4,9 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use pickbox_admin::status::Role;
+use pickbox_base::exit::CliError;
+use pickbox_base::text::output::say;
 use pickbox_client::ask;
-use pickbox_host::exit::CliError;
-use pickbox_host::text::output::say;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::problem_kind::ProblemKind;

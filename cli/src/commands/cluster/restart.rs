@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use pickbox_admin::StatusReport;
 use pickbox_admin::status::Role;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::say;
 use pickbox_client::ask;
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::say;
 use pickbox_raft::clock;
 
 use super::layout::{Layout, LocalNode};

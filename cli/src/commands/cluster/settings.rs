@@ -7,8 +7,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use pickbox_host::exit::CliError;
-use pickbox_host::text::{suggest, text_input};
+use pickbox_base::exit::CliError;
+use pickbox_base::text::{suggest, text_input};
 use serde::{Deserialize, Serialize};
 
 /// Each key of a file with an example.

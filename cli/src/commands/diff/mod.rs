@@ -9,17 +9,17 @@ use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
 use pickbox_admin::holds::ReportedPath;
 use pickbox_admin::node::Freshness;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::{
+    OutputReader, Palette, Progress, harmless, is_terminal, offer, say, show_json,
+};
 use pickbox_client::ask::freshness;
 use pickbox_client::moment::AtArgument;
 use pickbox_client::{Access, NodeClient, SharedFlags, failed, open_service_or_path};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{
-    OutputReader, Palette, Progress, harmless, is_terminal, offer, say, show_json,
-};
 use pickbox_raft::terminal::escaped;
+use pickbox_restore::part::Part;
 use pickbox_store::past::PastEntry;
 use pickbox_store::record::Body;
-use pickbox_trees::part::Part;
 use serde::Serialize;
 
 use self::changes::{PathEntry, TreeChange, by_identity, by_path};

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write;
 
-use pickbox_host::text::unified_diff::hunks;
+use pickbox_base::text::unified_diff::hunks;
 use pickbox_raft::terminal::is_misleading;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::PastEntry;

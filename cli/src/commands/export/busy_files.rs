@@ -6,8 +6,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::path::PathBuf;
 
 use pickbox_admin::node::Freshness;
+use pickbox_checkout::GrowingFile;
 use pickbox_client::NodeClient;
-use pickbox_copies::GrowingFile;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::folder::{File, Folder, free_bytes};
 use pickbox_store::interim::{BRIEF_MS, PATCHED_BYTES_MIN};

@@ -3,15 +3,15 @@
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use pickbox_copies::{HostUser, Shortfalls, TreeWriter, WriteError};
-use pickbox_host::exit::CliError;
-use pickbox_host::files::{Directory, PRIVATE_DIRECTORY};
+use pickbox_base::exit::CliError;
+use pickbox_base::files::{Directory, PRIVATE_DIRECTORY};
+use pickbox_checkout::{HostUser, Shortfalls, TreeWriter, WriteError};
 use pickbox_raft::terminal::shell_path;
+use pickbox_restore::holes::DataParts;
 use pickbox_store::folder::{Accounts, Folder};
 use pickbox_store::name::RelPath;
 use pickbox_store::owner::AccountMapping;
 use pickbox_store::record::{Attributes, Body};
-use pickbox_trees::holes::DataParts;
 
 use super::sink::TreeSink;
 

@@ -5,12 +5,12 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
+use pickbox_base::exit::CliError;
+use pickbox_base::files::Directory;
+use pickbox_base::text::output::say;
+use pickbox_base::text::time_text;
 use pickbox_client::Session;
 use pickbox_client::local_copy::PIECE_BYTES;
-use pickbox_host::exit::CliError;
-use pickbox_host::files::Directory;
-use pickbox_host::text::output::say;
-use pickbox_host::text::time_text;
 use pickbox_raft::terminal::{shell_path, shell_word};
 use pickbox_store::content_id::ContentId;
 use pickbox_store::folder::{Accounts, File, Folder};

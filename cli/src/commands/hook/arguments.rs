@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_host::text::duration::parse;
+use pickbox_base::text::duration::parse;
 use pickbox_store::hook_status::is_hook_name;
 
 /// Run commands when files change or a problem appears. Root defines these hooks on each host; they are never

@@ -1,10 +1,10 @@
 //! `pickbox hook copies`.
 
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::{say, show_json, show_text};
 use pickbox_client::{Session, SharedFlags};
 use pickbox_hooks::readers::HookCopy;
 use pickbox_hooks::registry::HookRegistry;
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{say, show_json, show_text};
 
 use super::manage::folder_of;
 

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use pickbox_admin::StatusReport;
 use pickbox_admin::node_report::{NodeReport, Reached};
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::{show_json, show_text};
 use pickbox_client::ask::ask_ok;
 use pickbox_client::{HostFolders, SharedFlags, StatusPoll};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{show_json, show_text};
 use pickbox_raft::clock;
 use pickbox_raft::identity::check_name;
 use pickbox_raft::terminal::shell_word;

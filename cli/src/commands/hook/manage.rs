@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 
 use pickbox_admin::node_report::NodeReport;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::signals::stop_signals;
+use pickbox_base::text::output::{say, show_json, show_text};
+use pickbox_base::text::time_text;
 use pickbox_client::{HostFolders, Session, SharedFlags, hook_reports, physical};
 use pickbox_hooks::management::{RunBy, not_found, remove_files, run_until};
 use pickbox_hooks::registry::{HookFiles, HookRegistry, no_folder};
 use pickbox_hooks::state_directory::LoggedRun;
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::signals::stop_signals;
-use pickbox_host::text::output::{say, show_json, show_text};
-use pickbox_host::text::time_text;
 use serde::Serialize;
 
 use super::arguments::LogHook;

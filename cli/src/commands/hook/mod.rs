@@ -9,9 +9,9 @@ mod manage;
 
 use std::ffi::OsString;
 
+use pickbox_base::exit::{CliError, Exit};
 use pickbox_client::SharedFlags;
 use pickbox_hooks::serve;
-use pickbox_host::exit::{CliError, Exit};
 
 use self::arguments::{HookAction, HookArguments};
 

@@ -7,9 +7,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use pickbox_admin::Code;
+use pickbox_base::exit::CliError;
 use pickbox_client::ask::fetch_status;
 use pickbox_client::{NodeClient, Session, failed, physical};
-use pickbox_host::exit::CliError;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::folder::bind_sources;

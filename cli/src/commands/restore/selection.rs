@@ -7,9 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pickbox_admin::node::{VersionReport, VersionState};
+use pickbox_restore::LeftReason;
+use pickbox_restore::put_back::PAUSE_MS;
 use pickbox_store::name::RelPath;
-use pickbox_trees::LeftReason;
-use pickbox_trees::put_back::PAUSE_MS;
 
 use crate::shared::history::times::Times;
 

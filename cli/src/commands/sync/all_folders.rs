@@ -3,9 +3,9 @@
 use std::panic::resume_unwind;
 
 use pickbox_admin::Code;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::{say, show_text};
 use pickbox_client::{HostFolders, PathTrace, Session, SharedFlags, folder_flags};
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{say, show_text};
 use pickbox_store::name::RelPath;
 
 use super::job::SyncJob;

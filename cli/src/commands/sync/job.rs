@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::show;
 use pickbox_client::Session;
 use pickbox_client::ask::Output;
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::show;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::name::RelPath;

@@ -5,8 +5,8 @@ use std::time::Instant;
 use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::node_report::{NodeReport, Reached};
+use pickbox_base::exit::CliError;
 use pickbox_client::StatusPoll;
-use pickbox_host::exit::CliError;
 use pickbox_store::name::RelPath;
 use pickbox_store::problem_kind::ProblemKind;
 

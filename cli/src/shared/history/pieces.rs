@@ -4,8 +4,8 @@ use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::node::Freshness;
 use pickbox_admin::path_text::last_argument;
+use pickbox_base::exit::CliError;
 use pickbox_client::ask::{ask_ok, parse, read_prefix};
-use pickbox_host::exit::CliError;
 use serde::Deserialize;
 
 /// How often a request is sent while the daemon fetches or reads contents for it: ten minutes in all.

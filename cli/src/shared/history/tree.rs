@@ -6,8 +6,8 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use pickbox_admin::Code;
 use pickbox_admin::files::{Ended, EntryReport, HistoryPage, PastReport};
 use pickbox_admin::node::{Freshness, VersionReport, VersionState};
+use pickbox_base::exit::CliError;
 use pickbox_client::NodeClient;
-use pickbox_host::exit::CliError;
 use pickbox_store::name::{Name, RelPath};
 
 /// A directory with its history.

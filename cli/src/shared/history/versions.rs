@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 
 use pickbox_admin::node::{VersionReport, VersionState};
-use pickbox_host::text::output::say;
-use pickbox_host::text::time_text;
+use pickbox_base::text::output::say;
+use pickbox_base::text::time_text;
 
 use crate::shared::history::times::Times;
 

@@ -2,9 +2,9 @@
 
 use pickbox_admin::Code;
 use pickbox_admin::node::Freshness;
+use pickbox_base::exit::CliError;
 use pickbox_client::moment::AtArgument;
 use pickbox_client::{Access, NodeClient, Session, WrittenPath};
-use pickbox_host::exit::CliError;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{Moment, PastEntry};
 use pickbox_store::record::Body;

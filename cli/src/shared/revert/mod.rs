@@ -1,4 +1,4 @@
-//! Carries out the plans of [`pickbox_trees`] for `pickbox restore` and `pickbox undo`, and reports on them.
+//! Carries out the plans of [`pickbox_restore`] for `pickbox restore` and `pickbox undo`, and reports on them.
 //!
 //! `job` makes a later run aim at the moment of an interrupted one. `space` checks the disks first, `sending` commits
 //! the transactions, `hindrances` finds what keeps a folder from being as asked, and `summary` prints the result.

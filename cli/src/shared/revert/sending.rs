@@ -5,16 +5,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use pickbox_admin::Code;
+use pickbox_base::exit::CliError;
+use pickbox_base::text::output::{Progress, say};
 use pickbox_client::NodeClient;
-use pickbox_host::exit::CliError;
-use pickbox_host::text::output::{Progress, say};
+use pickbox_restore::Task;
+use pickbox_restore::batches::{
+    Achieved, LARGE_BYTES_MAX, NotSent, TaskBatch, TaskRefusal, carry_out,
+};
 use pickbox_store::files::{Index, Step, Transaction};
 use pickbox_store::record::Body;
 use pickbox_store::restoring::JobMark;
-use pickbox_trees::Task;
-use pickbox_trees::batches::{
-    Achieved, LARGE_BYTES_MAX, NotSent, TaskBatch, TaskRefusal, carry_out,
-};
 
 use pickbox_client::progress::with_progress;
 

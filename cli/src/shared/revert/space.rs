@@ -5,12 +5,12 @@ use pickbox_admin::node_report::NodeReport;
 use pickbox_admin::status::MemberRole;
 use pickbox_admin::table::bytes_words;
 use pickbox_admin::{Code, StatusReport};
+use pickbox_base::exit::CliError;
+use pickbox_base::text::output::say;
 use pickbox_client::NodeClient;
-use pickbox_host::exit::CliError;
-use pickbox_host::text::output::say;
+use pickbox_restore::Task;
+use pickbox_restore::room::{Fit, NodeRoom, Shortage, WayBack, fit};
 use pickbox_store::snapshots::SnapshotChange;
-use pickbox_trees::Task;
-use pickbox_trees::room::{Fit, NodeRoom, Shortage, WayBack, fit};
 
 use super::job::JobRun;
 

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 
 use pickbox_admin::holds::ReportedPath;
+use pickbox_base::exit::{CliError, Exit};
+use pickbox_base::text::output::{say, show_json, show_text, table};
+use pickbox_base::text::subject::advised;
+use pickbox_base::text::time_text;
 use pickbox_client::Session;
-use pickbox_host::exit::{CliError, Exit};
-use pickbox_host::text::output::{say, show_json, show_text, table};
-use pickbox_host::text::subject::advised;
-use pickbox_host::text::time_text;
+use pickbox_restore::batches::{Achieved, TaskRefusal};
+use pickbox_restore::{LeftPath, LeftReason, PathChange, Verb};
 use pickbox_store::name::RelPath;
 use pickbox_store::record::Body;
-use pickbox_trees::batches::{Achieved, TaskRefusal};
-use pickbox_trees::{LeftPath, LeftReason, PathChange, Verb};
 use serde::Serialize;
 
 /// How many changed paths the output names.

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use pickbox_admin::advice::inert;
 use pickbox_admin::client::Target;
+use pickbox_base::exit::CliError;
 use pickbox_client::StatusPoll;
-use pickbox_host::exit::CliError;
 use pickbox_raft::clock;
 use pickbox_store::mirror_status::MirrorStatus;
 use pickbox_store::name::RelPath;

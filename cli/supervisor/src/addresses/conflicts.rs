@@ -3,7 +3,7 @@
 use std::io;
 use std::net::IpAddr;
 
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 
 /// How often a link is asked if somebody answers: a writer may just be taking the address, or giving it up.
 const ROUNDS: usize = 4;

@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded, unbounded};
-use pickbox_host::Host;
-use pickbox_host::exit::CliError;
-use pickbox_host::host_addresses::LIFETIME_MAX_S;
+use pickbox_base::Host;
+use pickbox_base::exit::CliError;
+use pickbox_base::host_addresses::LIFETIME_MAX_S;
 use pickbox_raft::clock;
 
 use super::links::{Link, Links, LoneAddresses};

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::{LinkAddr, SockaddrStorage};
-use pickbox_host::Host;
-use pickbox_host::host_addresses::HostAddresses;
+use pickbox_base::Host;
+use pickbox_base::host_addresses::HostAddresses;
 
 use super::{ServiceAddress, bits, is_reserved, share_network};
 

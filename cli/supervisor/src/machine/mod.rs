@@ -22,7 +22,7 @@ mod turn;
 
 use std::time::Duration;
 
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 use pickbox_store::name::RelPath;
 use pickbox_store::services::HostCondition;
 

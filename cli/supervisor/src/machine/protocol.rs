@@ -6,7 +6,7 @@ use std::time::Duration;
 use pickbox_admin::Code;
 use pickbox_admin::files::LockReport;
 use pickbox_admin::files::client::PartialFlush;
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 use pickbox_store::files::Index;
 use pickbox_store::services::{
     HostTrouble, Maintenance, MoveFailure, ServiceAction, ServiceDetails, ServiceRecord, TurnReport,

@@ -4,7 +4,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 use pickbox_store::files::Index;
 use pickbox_store::services::{MoveFailure, ServiceOrder, TurnEnd, TurnReport};
 

@@ -10,7 +10,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 use rustix::process::{RawPid, getpid};
 
 use super::freezer::{Freezer, Hierarchies, Membership, PROCESSES};

@@ -5,7 +5,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use pickbox_admin::services::PAUSE_ANSWER_MAX;
-use pickbox_host::text::output::say;
+use pickbox_base::text::output::say;
 use pickbox_raft::clock;
 use pickbox_store::cuts::limit::PauseLimit;
 use pickbox_store::cuts::open::OpenFiles;

@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use nix::unistd::{Gid, Group, Uid, User};
-use pickbox_host::files::{self, Directory, Inode};
+use pickbox_base::files::{self, Directory, Inode};
 use pickbox_raft::clock;
 use pickbox_store::content_id::ContentId;
 

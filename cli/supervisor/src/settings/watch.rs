@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use crossbeam_channel::{RecvTimeoutError, Sender, bounded};
 use pickbox_admin::Code;
+use pickbox_base::Host;
+use pickbox_base::exit::CliError;
+use pickbox_base::installed::service_layout::ServiceLayout;
+use pickbox_base::text::output::say;
 use pickbox_client::services::{change_service, fetch_listed};
-use pickbox_host::Host;
-use pickbox_host::exit::CliError;
-use pickbox_host::installed::service_layout::ServiceLayout;
-use pickbox_host::text::output::say;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::{escaped, shell_word};
 use pickbox_store::content_id::ContentId;

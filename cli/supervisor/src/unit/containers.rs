@@ -6,7 +6,7 @@
 use std::fs;
 use std::time::Duration;
 
-use pickbox_host::Host;
+use pickbox_base::Host;
 use rustix::process::RawPid;
 
 use crate::engines::{self, Container};

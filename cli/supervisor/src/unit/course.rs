@@ -115,7 +115,7 @@ impl Course {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_host::systemd::UnitProperties;
+    use pickbox_base::systemd::UnitProperties;
     use proptest::prelude::*;
 
     use super::*;

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use nix::unistd::{Group, User};
-use pickbox_host::Host;
-use pickbox_host::exit::CliError;
-use pickbox_host::systemd::{STANDBY_DROP_IN, UnitProperties};
-use pickbox_host::text::duration;
+use pickbox_base::Host;
+use pickbox_base::exit::CliError;
+use pickbox_base::systemd::{STANDBY_DROP_IN, UnitProperties};
+use pickbox_base::text::duration;
 use pickbox_store::services::HostTrouble;
 
 use crate::engines;

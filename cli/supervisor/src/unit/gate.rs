@@ -22,11 +22,11 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirBuilderExt, symlink};
 use std::path::{Path, PathBuf};
 
-use pickbox_host::Host;
-use pickbox_host::exit::CliError;
-use pickbox_host::files::{self, PRIVATE_FILE};
-use pickbox_host::systemd::{OFF_SWITCH, STANDBY_DROP_IN};
-use pickbox_host::text::output::say;
+use pickbox_base::Host;
+use pickbox_base::exit::CliError;
+use pickbox_base::files::{self, PRIVATE_FILE};
+use pickbox_base::systemd::{OFF_SWITCH, STANDBY_DROP_IN};
+use pickbox_base::text::output::say;
 use pickbox_raft::terminal::shell_path;
 
 use super::definition::Definition;
@@ -343,7 +343,7 @@ fn has_text(host: &Host<'_>, path: &Path, text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_host::systemd::UnitProperties;
+    use pickbox_base::systemd::UnitProperties;
 
     use super::*;
 

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use pickbox_host::Host;
-use pickbox_host::exit::CliError;
-use pickbox_host::installed::service_layout::{ServiceLayout, data_paths};
+use pickbox_base::Host;
+use pickbox_base::exit::CliError;
+use pickbox_base::installed::service_layout::{ServiceLayout, data_paths};
 use pickbox_store::services::HostTrouble;
 
 use super::definition::{Definition, Manner, PULLS_IN};

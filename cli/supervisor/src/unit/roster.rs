@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::{fs, io};
 
-use pickbox_host::files::{self, PRIVATE_FILE};
+use pickbox_base::files::{self, PRIVATE_FILE};
 use pickbox_store::name::RelPath;
 use serde::{Deserialize, Serialize};
 

@@ -10,9 +10,9 @@ use std::path::PathBuf;
 use std::process::{Child, Command, ExitCode};
 use std::time::Duration;
 
-use pickbox_host::exit::CliError;
-use pickbox_host::text::output::say;
-use pickbox_host::{Host, program};
+use pickbox_base::exit::CliError;
+use pickbox_base::text::output::say;
+use pickbox_base::{Host, program};
 use pickbox_raft::clock;
 use rustix::process::{Pid, Signal, getppid, kill_process};
 use serde::{Deserialize, Serialize};

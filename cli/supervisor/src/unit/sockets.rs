@@ -1,7 +1,7 @@
 //! Finds the socket units of a service.
 
-use pickbox_host::Host;
-use pickbox_host::exit::CliError;
+use pickbox_base::Host;
+use pickbox_base::exit::CliError;
 
 use super::definition::Definition;
 use super::gate::boot_drop_in;

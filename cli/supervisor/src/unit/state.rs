@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use pickbox_host::Host;
-use pickbox_host::exit::CliError;
-use pickbox_host::systemd::UnitProperties;
+use pickbox_base::Host;
+use pickbox_base::exit::CliError;
+use pickbox_base::systemd::UnitProperties;
 use pickbox_raft::clock;
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};

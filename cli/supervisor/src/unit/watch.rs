@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use pickbox_host::Host;
-use pickbox_host::exit::CliError;
+use pickbox_base::Host;
+use pickbox_base::exit::CliError;
 use pickbox_raft::clock;
 
 use super::containers::Containers;

@@ -5,11 +5,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use pickbox_admin::mirror::{Chunk, FilePart, OrderedChange};
-use pickbox_copies::{
+use pickbox_checkout::{
     CopyFailure, Feed, HostRights, HostUser, KeptDirectory, ListedPart, OtherFiles, TreePosition,
     TreeWriter, WantedEntry, WantedTree, WriteError,
 };
 use pickbox_raft::core::ids::{ClusterId, Index};
+use pickbox_restore::ChangeReader;
+use pickbox_restore::part::Part;
 use pickbox_store::access_list::Principal;
 use pickbox_store::contents::list_chunks;
 use pickbox_store::folder::simulated::FileSystem;
@@ -20,8 +22,6 @@ use pickbox_store::past::{ChangeQuery, ChangeScope, Depth};
 use pickbox_store::record::Body;
 use pickbox_store::state_file;
 use pickbox_store::time::Time;
-use pickbox_trees::ChangeReader;
-use pickbox_trees::part::Part;
 use rustix::io::Errno;
 
 use super::session::{Ended, Session};

@@ -3,6 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pickbox_raft::core::ids::Index;
+use pickbox_restore::Verb;
+use pickbox_restore::archive::Archive;
+use pickbox_restore::batches::{Achieved, TaskRefusal};
+use pickbox_restore::part::Part;
+use pickbox_restore::put_back::last_loss;
+use pickbox_restore::restore::{LaterItems, Restore};
+use pickbox_restore::undo::Undo;
+use pickbox_restore::whole::WholeDirectory;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::engine::ports::Answer;
 use pickbox_store::files::{FileAnswer, FileQuery};
@@ -12,14 +20,6 @@ use pickbox_store::past::{Moment, PastQuery};
 use pickbox_store::record::{Attributes, Body};
 use pickbox_store::restoring::JobMark;
 use pickbox_store::time::Time;
-use pickbox_trees::Verb;
-use pickbox_trees::archive::Archive;
-use pickbox_trees::batches::{Achieved, TaskRefusal};
-use pickbox_trees::part::Part;
-use pickbox_trees::put_back::last_loss;
-use pickbox_trees::restore::{LaterItems, Restore};
-use pickbox_trees::undo::Undo;
-use pickbox_trees::whole::WholeDirectory;
 
 use super::draws::{Drawer, is_common, rel};
 use super::session::{Ended, Session};

@@ -3,6 +3,8 @@
 use std::sync::mpsc::channel;
 
 use pickbox_raft::core::ids::Index;
+use pickbox_restore::batches::{Achieved, LARGE_BYTES_MAX, NotSent, TaskRefusal, carry_out};
+use pickbox_restore::{Obstacle, PastSource, Task};
 use pickbox_store::engine::Event;
 use pickbox_store::engine::ports::{Answer, Freshness, Query, Request};
 use pickbox_store::files::{FileAnswer, FileQuery, FileRefusal, Step, Transaction};
@@ -10,8 +12,6 @@ use pickbox_store::past::{
     At, ChangeQuery, ChangeScope, Moment, NotedPage, PastAnswer, PastQuery, TreePage, TreeQuery,
 };
 use pickbox_store::restoring::JobMark;
-use pickbox_trees::batches::{Achieved, LARGE_BYTES_MAX, NotSent, TaskRefusal, carry_out};
-use pickbox_trees::{Obstacle, PastSource, Task};
 
 use super::in_short;
 use crate::folder_sim::machinery::Part;

@@ -6,8 +6,8 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use pickbox_admin::Request;
+use pickbox_base::exit::CliError;
 use pickbox_client::barrier::Barrier;
-use pickbox_host::exit::CliError;
 use pickbox_store::name::Name;
 use pickbox_store::pattern::Pattern;
 use pickbox_store::requests::Scope;

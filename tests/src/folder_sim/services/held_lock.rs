@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use pickbox_host::exit::CliError;
+use pickbox_base::exit::CliError;
 use pickbox_store::files::{FileAnswer, FileQuery, FileRefusal, Index};
 use pickbox_store::name::RelPath;
 use pickbox_supervisor::machine::{LockReading, Time};

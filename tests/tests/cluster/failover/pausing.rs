@@ -8,7 +8,7 @@ use std::process::Child;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
-use pickbox_host::threads::start_detached;
+use pickbox_base::threads::start_detached;
 use pickbox_store::cuts::{OpenInode, PauseMessage, PauseStep, WriteAccess};
 use pickbox_tests::cluster::Cluster;
 use pickbox_tests::needs::{ROOT, lacks};

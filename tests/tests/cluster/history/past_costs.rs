@@ -2,11 +2,11 @@
 
 use pickbox_admin::files::client::Client;
 use pickbox_admin::node::Freshness;
+use pickbox_restore::restore::{LaterItems, Restore};
+use pickbox_restore::{Obstacle, PastSource};
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{At, ChangeQuery, ChangeScope, NotedPage, TreePage, TreeQuery};
 use pickbox_tests::cluster::Cluster;
-use pickbox_trees::restore::{LaterItems, Restore};
-use pickbox_trees::{Obstacle, PastSource};
 
 use crate::support::scripts::change;
 

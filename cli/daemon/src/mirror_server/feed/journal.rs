@@ -156,7 +156,7 @@ impl JournalState {
             for change in page.changes {
                 let index = change.key.index;
                 found.extend(
-                    pickbox_trees::part::places(change).map(|(path, depth)| (index, path, depth)),
+                    pickbox_restore::part::places(change).map(|(path, depth)| (index, path, depth)),
                 );
             }
             let until = *query.until.get_or_insert(page.index);

@@ -398,7 +398,7 @@ proptest! {
         directory in any_path("a|ab"), from in any_path("a|ab"), to in any_path("a|ab"), probe in any_path("a|ab"),
     ) {
         let moved = change(ENROLLED, Some(from.clone()), to.clone(), &Body::Directory);
-        let seen = pickbox_trees::part::places(moved).filter_map(|(path, depth)| border::seen(&directory, &path, depth));
+        let seen = pickbox_restore::part::places(moved).filter_map(|(path, depth)| border::seen(&directory, &path, depth));
         let seen: Vec<_> = seen.collect();
         let real = border::in_folder(&directory, &probe).unwrap();
         prop_assert!(real.is_within(&directory));

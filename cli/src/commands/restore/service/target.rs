@@ -3,16 +3,16 @@
 use std::path::Path;
 
 use pickbox_admin::node::Freshness;
+use pickbox_base::exit::CliError;
 use pickbox_client::service_parts::ServicePart;
 use pickbox_client::{LocatedService, Session};
-use pickbox_host::exit::CliError;
+use pickbox_provision::service::RestoreService;
 use pickbox_raft::terminal::{shell_path, shell_word};
-use pickbox_site::service::RestoreService;
+use pickbox_restore::Plan;
+use pickbox_restore::whole::WholeDirectory;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
 use pickbox_store::services::ServiceOrder;
-use pickbox_trees::Plan;
-use pickbox_trees::whole::WholeDirectory;
 
 use crate::shared::revert::services::{DataDirectory, ServiceScope};
 use crate::shared::revert::summary::counted;

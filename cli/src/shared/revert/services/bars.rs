@@ -8,19 +8,19 @@ use std::time::Duration;
 
 use pickbox_admin::files::client::Client;
 use pickbox_admin::node::Freshness;
+use pickbox_base::exit::CliError;
 use pickbox_client::NodeClient;
 use pickbox_client::moment::AtArgument;
 use pickbox_client::services::change_service;
-use pickbox_host::exit::CliError;
 use pickbox_raft::clock;
+use pickbox_restore::ChangeReader;
+use pickbox_restore::restore::LaterItems;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{ChangeQuery, ChangeScope};
 use pickbox_store::restoring::JobMark;
 use pickbox_store::services::ServiceAction;
 use pickbox_supervisor::{HeldLock, LockName};
-use pickbox_trees::ChangeReader;
-use pickbox_trees::restore::LaterItems;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 

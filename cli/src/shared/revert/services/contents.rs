@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::io;
 
 use pickbox_admin::Code;
+use pickbox_base::exit::CliError;
+use pickbox_base::text::output::Progress;
 use pickbox_client::NodeClient;
-use pickbox_host::exit::CliError;
-use pickbox_host::text::output::Progress;
+use pickbox_restore::{PathChange, Verb};
 use pickbox_store::content_id::ContentId;
 use pickbox_store::name::RelPath;
 use pickbox_store::record::Body;
-use pickbox_trees::{PathChange, Verb};
 
 /// A file whose wanted content cannot be read.
 pub(super) struct LostContent {

@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use pickbox_admin::Code;
 use pickbox_admin::node::Freshness;
+use pickbox_base::exit::CliError;
+use pickbox_base::text::output::say;
+use pickbox_base::text::{duration, time_text};
 use pickbox_client::moment::AtArgument;
 use pickbox_client::service_parts::{FolderServices, ServiceMatch, ServicePart};
 use pickbox_client::{NodeClient, Session};
-use pickbox_host::exit::CliError;
-use pickbox_host::text::output::say;
-use pickbox_host::text::{duration, time_text};
+use pickbox_restore::ChangeReader;
+use pickbox_restore::nearby::Towards;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{At, ChangeQuery, ChangeScope, Moment};
-use pickbox_trees::ChangeReader;
-use pickbox_trees::nearby::Towards;
 
 use super::contents::ContentProbe;
 use super::moments::MomentSearch;

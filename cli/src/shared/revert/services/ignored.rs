@@ -3,14 +3,14 @@
 
 use std::collections::BTreeSet;
 
+use pickbox_base::exit::CliError;
 use pickbox_client::NodeClient;
-use pickbox_host::exit::CliError;
+use pickbox_restore::whole::WholeDirectory;
+use pickbox_restore::{PathChange, Plan, Verb};
 use pickbox_store::files::Index;
 use pickbox_store::ignored::IGNORE_FILE;
 use pickbox_store::name::{Name, RelPath};
 use pickbox_store::record::Body;
-use pickbox_trees::whole::WholeDirectory;
-use pickbox_trees::{PathChange, Plan, Verb};
 
 use crate::shared::path_reports::{ignored_by, is_ignored_as_directory};
 

@@ -3,9 +3,9 @@
 use std::fmt;
 
 use pickbox_client::Session;
+use pickbox_restore::whole::WholeDirectory;
+use pickbox_restore::{Plan, Verb};
 use pickbox_store::record::Body;
-use pickbox_trees::whole::WholeDirectory;
-use pickbox_trees::{Plan, Verb};
 
 use crate::shared::revert::summary::counted;
 

@@ -5,14 +5,14 @@
 
 use pickbox_admin::Code;
 use pickbox_admin::node::Freshness;
+use pickbox_base::exit::CliError;
 use pickbox_client::NodeClient;
 use pickbox_client::moment::AtArgument;
-use pickbox_host::exit::CliError;
+use pickbox_restore::nearby::{Towards, kept_versions};
+use pickbox_restore::restore::LaterItems;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::At;
-use pickbox_trees::nearby::{Towards, kept_versions};
-use pickbox_trees::restore::LaterItems;
 
 use super::contents::ContentProbe;
 use super::ignored::leave_out_ignored;

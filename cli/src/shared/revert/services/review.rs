@@ -5,15 +5,15 @@ use std::os::unix::ffi::OsStrExt;
 
 use pickbox_admin::node::Scope;
 use pickbox_admin::{Code, StatusReport};
+use pickbox_base::exit::CliError;
+use pickbox_base::text::output::say;
+use pickbox_base::text::time_text;
 use pickbox_client::NodeClient;
 use pickbox_client::service_parts::ServicePart;
-use pickbox_host::exit::CliError;
-use pickbox_host::text::output::say;
-use pickbox_host::text::time_text;
+use pickbox_restore::whole::{Likeness, WholeDirectory};
+use pickbox_restore::{PathChange, Plan, Verb};
 use pickbox_store::name::RelPath;
 use pickbox_store::services::ServiceOrder;
-use pickbox_trees::whole::{Likeness, WholeDirectory};
-use pickbox_trees::{PathChange, Plan, Verb};
 
 use super::bars::{await_unlocked, is_locked_by_caller};
 use super::contents::{ContentProbe, LostContent};

@@ -4,16 +4,16 @@ use pickbox_admin::advice::Place;
 use pickbox_admin::node::Freshness;
 use pickbox_admin::node_report::Reached;
 use pickbox_admin::{StatusReport, path_text};
+use pickbox_base::exit::CliError;
 use pickbox_client::Session;
 use pickbox_client::service_parts::{FolderServices, ServicePart};
-use pickbox_host::exit::CliError;
 use pickbox_raft::terminal::shell_word;
+use pickbox_restore::whole::WholeDirectory;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
 use pickbox_store::pattern::Pattern;
 use pickbox_store::services::{ServiceOrder, ServiceRecord};
 use pickbox_store::writers::WriterStatus;
-use pickbox_trees::whole::WholeDirectory;
 
 use crate::shared::revert::job::JobRun;
 
