@@ -7,7 +7,8 @@
 
 use std::time::Duration;
 
-use pickbox_types::files::{FileAnswer, FileChange, FileQuery, FileRefusal, Index};
+use pickbox_raft_core::ids::Index;
+use pickbox_types::files::{FileAnswer, FileChange, FileQuery, FileRefusal};
 use pickbox_types::name::RelPath;
 use pickbox_types::record::Body;
 use serde::Serialize;

@@ -246,9 +246,9 @@ fn who_does_not_say_the_token_in_time_is_gone() {
 /// Writes a byte now and then; whether the server ends it.
 fn dribble(mut stream: TcpStream) -> bool {
     stream.set_read_timeout(Some(Duration::from_millis(10))).unwrap();
-    let end = pickbox_raft::clock::now() + PATIENCE;
+    let end = pickbox_support::clock::now() + PATIENCE;
     let mut byte = [0; 64];
-    while pickbox_raft::clock::now() < end {
+    while pickbox_support::clock::now() < end {
         // The other side may have closed: then there is an end to be read.
         let _ = stream.write_all(b"x");
         match stream.read(&mut byte) {

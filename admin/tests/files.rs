@@ -11,9 +11,9 @@ use pickbox_admin::Limits;
 use pickbox_admin::files::client::{Client, FileError};
 use pickbox_admin::files::{EntryAnswer, HANDLES_MAX, Listing, READ_BYTES_MAX, Terms};
 use pickbox_admin::node::Freshness;
-use pickbox_types::files::{Expect, Index};
+use pickbox_raft_core::ids::Index;
+use pickbox_types::files::Expect;
 use pickbox_types::name::RelPath;
-
 use rig::{PATIENCE, connect, exchange, read_all, with_server};
 
 /// What is answered to these bytes, as text; the client ends its side.
@@ -110,9 +110,9 @@ fn a_content_that_does_not_come_is_no_content() {
 
 /// The node is told of every draft that a client leaves behind.
 fn await_no_drafts(node: &rig::FakeNode) {
-    let end = pickbox_raft::clock::now() + PATIENCE;
+    let end = pickbox_support::clock::now() + PATIENCE;
     while !node.files.lock().unwrap().drafts.is_empty() {
-        assert!(pickbox_raft::clock::now() < end, "a draft is left");
+        assert!(pickbox_support::clock::now() < end, "a draft is left");
         std::thread::yield_now();
     }
 }

@@ -14,8 +14,8 @@ use pickbox_raft_core::ids::{
 };
 use pickbox_raft_core::log::{Entry, Proposal};
 use pickbox_raft_core::members::{JoinToken, Member, Members};
+use pickbox_support::histogram::Histogram;
 
-use crate::histogram::Histogram;
 use crate::net::{Protocol, Runs};
 
 /// A request of the state machine to the log.

@@ -18,8 +18,8 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::{Receiver, Sender, bounded};
 use mio::{Events, Poll, Token};
 use pickbox_raft_core::ids::{Fingerprint, NodeId};
+use pickbox_support::clock;
 
-use crate::clock;
 use crate::keys::KeyRing;
 use crate::net::bulk_queues::{BulkControl, IncomingBulk, PeerQueue, SharedBulkQueues};
 pub use crate::net::frame::CONTENT_BYTES_MAX;

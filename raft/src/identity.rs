@@ -8,6 +8,7 @@ use std::fmt;
 use std::io::{self, IoSlice};
 
 use pickbox_raft_core::ids::{ClusterId, Epoch, NodeId};
+use pickbox_support::host_name::{NAME_BYTES_MAX, is_host_name};
 
 use crate::disk::{Disk, DiskError, DiskFile};
 
@@ -19,8 +20,6 @@ const VERSION: u32 = 2;
 const HEADER_BYTES: usize = 16;
 /// The header, cluster id, epoch, node id and the length of the name.
 const FIXED_BYTES: usize = HEADER_BYTES + 16 + 8 + 8 + 1;
-/// Longest name of a node.
-pub const NAME_BYTES_MAX: usize = 64;
 
 /// The permanent identity of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -181,9 +180,7 @@ fn checksum(bytes: &[u8]) -> u32 {
 /// # Errors
 /// [`IdentityError::BadName`].
 pub fn check_name(name: &str) -> Result<(), IdentityError> {
-    let fine = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    let is_name = (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(fine);
-    if is_name { Ok(()) } else { Err(IdentityError::BadName(name.to_owned())) }
+    if is_host_name(name) { Ok(()) } else { Err(IdentityError::BadName(name.to_owned())) }
 }
 
 /// Random bytes from the kernel: for cluster ids, incarnations, seeds and nonces.

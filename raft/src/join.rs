@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 
 use pickbox_raft_core::ids::{ClusterId, Epoch, Fingerprint, LogPosition, NodeId, Term};
 use pickbox_raft_core::members::Member;
+use pickbox_support::clock;
+use pickbox_support::terminal::shell_word;
 use serde::{Deserialize, Serialize};
 
 use crate::identity::Identity;
@@ -23,9 +25,8 @@ use crate::net::link::HANDSHAKE_MAX;
 use crate::net::secured::Secured;
 use crate::net::tls::{self, Pin};
 use crate::runs::Lineage;
-use crate::terminal::shell_word;
 use crate::token::Token;
-use crate::{address, clock, credentials};
+use crate::{address, credentials};
 
 /// Time limit for connecting.
 const CONNECT_MAX: Duration = Duration::from_secs(2);

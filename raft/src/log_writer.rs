@@ -18,8 +18,8 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TryRecvError};
 use pickbox_raft_core::event::{LogOp, LogRead, ReadPurpose};
 use pickbox_raft_core::ids::{Index, IoSeq};
 use pickbox_raft_core::log::Entry;
+use pickbox_support::clock;
 
-use crate::clock;
 use crate::disk::{Disk, RealDisk};
 use crate::handoff::{Inlet, Outlet};
 use crate::net::Vouched;

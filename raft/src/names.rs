@@ -11,7 +11,9 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::{address, clock};
+use pickbox_support::clock;
+
+use crate::address;
 
 /// The shortest time between the answer for a name and its next look-up.
 const ASK_INTERVAL: Duration = Duration::from_millis(500);

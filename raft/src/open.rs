@@ -1,9 +1,8 @@
 //! Creates the parts of the log. Nothing runs yet: the caller starts the threads.
 
-use std::fmt;
-use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::atomic::AtomicBool;
+use std::{fmt, io};
 
 use crossbeam_channel::Receiver;
 use mio::Poll;
@@ -13,11 +12,13 @@ use pickbox_raft_core::limits::{ByteLimits, ENTRY_BYTES_MAX, INFLIGHT_BYTES_MAX}
 use pickbox_raft_core::members::Members;
 use pickbox_raft_core::time::Time;
 use pickbox_raft_core::{Config, Core, CoreEvent, Restored};
+use pickbox_support::clock;
+use pickbox_support::terminal::shell_word;
 
 use crate::api::Delivery;
 use crate::bulk::{Bulk, BulkEvent, BulkHandle};
-use crate::clock;
-use crate::consensus::{Consensus, ConsensusParts, Handle, port::LogPort};
+use crate::consensus::port::LogPort;
+use crate::consensus::{Consensus, ConsensusParts, Handle};
 use crate::disk::{Disk, DiskError};
 use crate::identity::{self, Identity, IdentityError};
 use crate::join::{self, JoinError, JoinOptions, Joined, Seed};
@@ -28,7 +29,6 @@ use crate::net::transport::{self, Transport};
 use crate::net::trust::{Logged, Trust};
 use crate::net::waker::Waker;
 use crate::net::{LocalNode, Runs, Vouched};
-use crate::terminal::shell_word;
 use crate::token::Token;
 use crate::trace::Tracer;
 use crate::wal::{self, Wal, WalError};

@@ -44,15 +44,15 @@ pub(crate) mod swaps;
 mod transact;
 pub(crate) mod tree;
 
-use pickbox_raft::core::ids::{Index, NodeId};
+use pickbox_raft_core::ids::{Index, NodeId};
+use pickbox_types::files::{FileRefusal, Step};
+use pickbox_types::history_rows::HistoryRow;
+use pickbox_types::name::RelPath;
+use pickbox_types::op::{Incoming, Outcome, Refusal};
+use pickbox_types::record::{FileId, Record};
+use pickbox_types::time::Time;
 
 use self::level::Level;
-use crate::files::{FileRefusal, Step};
-use crate::history_rows::HistoryRow;
-use crate::name::RelPath;
-use crate::op::{Incoming, Outcome, Refusal};
-use crate::record::{FileId, Record};
-use crate::time::Time;
 
 pub use conflict::{CONFLICT_TRIES_MAX, LOSING_LINES_MAX};
 pub(crate) use content::is_normalized;

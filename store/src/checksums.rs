@@ -11,16 +11,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crossbeam_channel::{Sender, bounded};
-use pickbox_raft::clock;
+use pickbox_support::clock;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::{FileAnswer, FileQuery, Source, Step};
+use pickbox_types::hasher::{ContentCheck, Hasher};
+use pickbox_types::past::{ChangePage, PastAnswer, PastEntry, PastQuery};
+use pickbox_types::record::Body;
+use pickbox_types::requests::{Answer, Freshness, Piece, Query, Request};
+use pickbox_types::restoring::{FileData, StateHash};
 
 use crate::background::Background;
-use crate::content_id::ContentId;
-use crate::files::{FileAnswer, FileQuery, Source, Step};
-use crate::hasher::{ContentCheck, Hasher};
-use crate::past::{ChangePage, PastAnswer, PastEntry, PastQuery};
-use crate::record::Body;
-use crate::requests::{Answer, Freshness, Piece, Query, Request};
-use crate::restoring::{FileData, StateHash};
 
 /// Stands for the SHA-256 of a version that no host has any more, where a released client needs one.
 const UNKNOWN: ContentId = ContentId([0; 32]);

@@ -43,24 +43,24 @@ use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 
-use pickbox_raft::core::ids::{Index as LogIndex, LogPosition};
-use pickbox_raft::core::members::Members;
+use pickbox_raft_core::ids::{Index as LogIndex, LogPosition};
+use pickbox_raft_core::members::Members;
+use pickbox_types::alert_board::AlertBoard;
+use pickbox_types::digest::Digest;
+use pickbox_types::hook_roster::HookRoster;
+use pickbox_types::level::Level;
+use pickbox_types::locks::Locks;
+use pickbox_types::mirrors::MirrorSet;
+use pickbox_types::once::{KeyHash, TakenKey};
+use pickbox_types::record::{FileId, Record};
+use pickbox_types::rules::RuleSet;
+use pickbox_types::services::Services;
+use pickbox_types::sessions::Sessions;
 use redb::backends::FileBackend;
 use redb::{Database, DatabaseError, Durability, ReadableTable, WriteTransaction};
 
 use crate::agreed::directory_cache::DirectoryCache;
-use crate::agreed::level::Level;
-use crate::alert_board::AlertBoard;
-use crate::digest::Digest;
-use crate::hook_roster::HookRoster;
-use crate::locks::Locks;
-use crate::mirrors::MirrorSet;
-use crate::once::{KeyHash, TakenKey};
 use crate::placed::schema::PlacedCache;
-use crate::record::{FileId, Record};
-use crate::rules::RuleSet;
-use crate::services::Services;
-use crate::sessions::Sessions;
 
 pub use self::past_times::OwnClock;
 pub use self::past_tree::StateAt;

@@ -5,12 +5,12 @@
 //!
 //! A node keeps three pictures of the folder and compares them, file by file:
 //!
-//! 1. **agreed** ([`agreed`], stored in [`index`]): what the log says ([`record::Record`]). It is the same on every
+//! 1. **agreed** ([`agreed`], stored in [`index`]): what the log says ([`pickbox_types::record::Record`]). It is the same on every
 //!    node.
 //! 2. **placed** ([`placed`]): what this node last saw on its disk, and the agreed version that this came from.
-//! 3. **actual** ([`folder`]): what the file system says now.
+//! 3. **actual** ([`pickbox_fs`]): what the file system says now.
 //!
-//! [`reconcile::reconcile`] takes the three pictures of one file and returns what to do: propose an edit to the log,
+//! [`pickbox_types::reconcile::reconcile`] takes the three pictures of one file and returns what to do: propose an edit to the log,
 //! place a file on the disk, or nothing. It is a pure function, and every event leads to it: a report of inotify, a
 //! committed log entry, a restart.
 //!
@@ -49,6 +49,8 @@ pub mod sqlite;
 pub mod state_file;
 pub mod syncer;
 
+// Programs that were written against a released file client name its types by these paths. Pickbox's own code imports
+// from the crate that defines a thing.
 pub use pickbox_fs as folder;
 pub use pickbox_fs::lease;
 pub use pickbox_types::{

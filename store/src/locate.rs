@@ -3,16 +3,16 @@
 
 use std::ops::Range;
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::history_rows::HistoryKey;
+use pickbox_types::interim::InterimVersion;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::Body;
+use pickbox_types::stat::Stat;
 use serde::{Deserialize, Serialize};
 
-use crate::content_id::ContentId;
-use crate::folder::Stat;
-use crate::history_rows::HistoryKey;
 use crate::index::{IndexError, Reader};
-use crate::interim::InterimVersion;
-use crate::name::RelPath;
 use crate::placed::{LocalId, Placed, ReadTables};
-use crate::record::Body;
 
 /// Most files in one answer.
 const PLACES_MAX: usize = 4;

@@ -2,15 +2,14 @@
 //!
 //! The daemon writes it into `discarded/turns/TOKEN/`, and `pickbox export --lost` reads it.
 
+use pickbox_raft_core::ids::Index;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::{Attributes, Body};
+use pickbox_types::time::Time;
 use serde::{Deserialize, Serialize};
 
-use crate::content_id::ContentId;
-use crate::files::Index;
-use crate::name::{Name, RelPath};
-use crate::record::{Attributes, Body};
-use crate::time::Time;
-
-/// The [state file](crate::state_file) with the [`LostTurn`](crate::services::LostTurn). It is written last.
+/// The [state file](crate::state_file) with the [`LostTurn`](pickbox_types::services::LostTurn). It is written last.
 pub const TURN_FILE: &str = "turn";
 /// The state file with all [`LostEntry`]s. Each directory comes directly before its contents.
 pub const ENTRIES_FILE: &str = "entries";

@@ -2,9 +2,8 @@
 
 use std::io;
 
+use pickbox_fs::File;
 use redb::StorageBackend;
-
-use crate::folder::File;
 
 /// The file that holds the database.
 #[derive(Debug)]

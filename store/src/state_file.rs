@@ -1,10 +1,9 @@
 //! Small files of the state directory that are replaced as a whole: a CRC-32, then a value in postcard's encoding.
 
+use pickbox_fs::{Dir, FolderError, Found};
+use pickbox_types::name::Name;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-
-use crate::folder::{Dir, FolderError, Found};
-use crate::name::Name;
 
 /// What a new version of a file has to survive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

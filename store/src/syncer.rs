@@ -4,15 +4,15 @@
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, Sender, select};
-use pickbox_raft::clock;
+use pickbox_fs::{Dir, Folder, FolderError, Found};
+use pickbox_support::clock;
+use pickbox_types::history_rows::HISTORY_KEPT_MS;
+use pickbox_types::name::RelPath;
+use pickbox_types::thinning::YOUNG_MS;
+use pickbox_types::time::Time;
 
 use crate::contents::history::{Evicted, HistoryStore, TrimError};
-use crate::folder::{Dir, Folder, FolderError, Found};
-use crate::history_rows::HISTORY_KEPT_MS;
 use crate::index::Reader;
-use crate::name::RelPath;
-use crate::thinning::YOUNG_MS;
-use crate::time::Time;
 
 /// Above this many files one `syncfs(2)` is cheaper than a sync each.
 pub const FILES_MAX: usize = 1_000;
@@ -175,13 +175,14 @@ fn sync_all(dir: &Dir) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_types::content_id::ContentId;
+    use pickbox_types::name::Name;
+
     use super::*;
-    use crate::content_id::ContentId;
-    use crate::name::Name;
 
     #[test]
     fn a_file_that_cannot_be_opened_is_not_taken_for_synced() {
-        let fs = crate::folder::simulated::FileSystem::new();
+        let fs = pickbox_fs::simulated::FileSystem::new();
         fs.make_dir("folder").unwrap();
         fs.write("folder/file", b"placed").unwrap();
         let folder = fs.folder("folder").unwrap();

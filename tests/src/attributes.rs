@@ -3,7 +3,7 @@
 use std::fmt;
 use std::os::fd::AsFd;
 
-use pickbox_store::folder::simulated::FileSystem;
+use pickbox_fs::simulated::FileSystem;
 use rustix::fs::{XattrFlags, fremovexattr, fsetxattr};
 use rustix::io::Errno;
 

@@ -16,8 +16,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use pickbox_raft::clock;
-use pickbox_store::node_status::Rules;
+use pickbox_support::clock;
+use pickbox_types::node_status::Rules;
 
 use self::service::Service;
 use crate::cluster::{Cluster, Load, Signal};

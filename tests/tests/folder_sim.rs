@@ -12,13 +12,13 @@
 mod tests {
     use std::time::Duration;
 
-    use pickbox_raft::clock;
-    use pickbox_store::record::Body;
+    use pickbox_support::clock;
     use pickbox_tests::folder_sim::{
         Failure, LocalFile, Options, Report, Tally, UserChange, WriterDisk, act_at_each_call,
         act_at_each_call_of_placing, has_feature, ignore_before_placing, kill_at_each_call,
         lose_state_at_each_call, recover_without_last_entry, run,
     };
+    use pickbox_types::record::Body;
 
     /// The seeds of a short run.
     const SEEDS: u64 = 16;

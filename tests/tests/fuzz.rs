@@ -13,7 +13,7 @@ mod tests {
 
     use base64::Engine;
     use base64::engine::general_purpose::STANDARD;
-    use pickbox_raft::clock::now;
+    use pickbox_support::clock::now;
     use pickbox_tests::fuzz::{Changer, TARGETS, Target};
 
     /// Inputs that a corpus has at most, and bytes of them all: what is checked out with the rest.

@@ -5,9 +5,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use pickbox_store::git_index::{checked_out, fingerprint};
-use pickbox_store::name::Name;
 use pickbox_tests::needs::lacks;
+use pickbox_types::git_index::{checked_out, fingerprint};
+use pickbox_types::name::Name;
 
 fn git(directory: &Path, arguments: &[&str]) -> String {
     let output = Command::new("git")

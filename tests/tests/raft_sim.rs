@@ -7,7 +7,7 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
     use std::time::Duration;
 
-    use pickbox_raft::clock::now;
+    use pickbox_support::clock::now;
     use pickbox_tests::raft_sim::{Deed, Failure, Options, Report, Story, Tally, run};
 
     /// Of the seeds, one in so many is run twice, unless `SIM_TWICE` says all.

@@ -6,10 +6,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use pickbox_fs::{Folder, Stat};
+use pickbox_fs::Folder;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::observation::{Observation, Seen, Sighting};
+use pickbox_types::stat::Stat;
 use pickbox_types::time::Time;
 
 use crate::events::Drained;
@@ -113,7 +114,7 @@ impl Chaos {
         }
         let folder = Folder::open(&temp.path().join("folder")).unwrap();
         let store = Store { root: Some(dir_key(folder.identity())), ..Store::default() };
-        let now = pickbox_raft::clock::now();
+        let now = pickbox_support::clock::now();
         let watcher = Watcher::open(folder, Vec::new(), WatchOptions::default(), now).unwrap();
         let dice = Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let mut chaos = Self { dice, temp, watcher, store, now, log: Vec::new() };

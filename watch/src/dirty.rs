@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use foldhash::HashMap;
-use pickbox_fs::Stat;
 use pickbox_types::ignored::is_ignore_file;
 use pickbox_types::observation::Hint;
+use pickbox_types::stat::Stat;
 use pickbox_types::time::Time;
 use pickbox_types::zones::{Zone, ZonedQueue};
 
@@ -856,7 +856,7 @@ mod tests {
     impl Script {
         fn new() -> Self {
             let dir = Tree::default().add_root(Place::Folder);
-            Self { dirty: Marks::default(), dir, zero: pickbox_raft::clock::now() }
+            Self { dirty: Marks::default(), dir, zero: pickbox_support::clock::now() }
         }
 
         fn at(&self, ms: u64) -> Instant {

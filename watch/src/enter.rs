@@ -6,10 +6,11 @@ use std::time::Instant;
 
 use inotify::WatchMask;
 use log::warn;
-use pickbox_fs::{Dir, FolderError, Found, Kind, ListedEntry, Stat};
+use pickbox_fs::{Dir, FolderError, Found, ListedEntry};
 use pickbox_types::ignored::IGNORE_FILE;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::observation::{Hint, Place, Sighting};
+use pickbox_types::stat::{Kind, Stat};
 use rustix::io::Errno;
 
 use crate::dirty::NameEvent;

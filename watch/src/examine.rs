@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use pickbox_fs::File;
 use pickbox_fs::lease::Lease;
-use pickbox_fs::{Dir, Folder, FolderError, Kind, READ_TRIES_MAX, Stat};
+use pickbox_fs::{Dir, File, Folder, FolderError, READ_TRIES_MAX};
 use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::observation::{Hint, Seen};
+use pickbox_types::stat::{Kind, Stat};
 
 /// How to treat a file that may be open for writing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

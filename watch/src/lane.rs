@@ -4,8 +4,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use pickbox_fs::{Dir, Listing, Stat};
+use pickbox_fs::{Dir, Listing};
 use pickbox_types::name::Name;
+use pickbox_types::stat::Stat;
 
 use crate::tree::{DirId, Key, Tree};
 

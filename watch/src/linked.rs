@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::time::{Duration, Instant};
 
-use pickbox_fs::{Kind, Stat};
+use pickbox_types::stat::{Kind, Stat};
 
 use crate::tree::{Key, Tree};
 

@@ -40,7 +40,7 @@ impl LoneDeletion {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_raft::clock;
+    use pickbox_support::clock;
     use pickbox_types::name::Name;
     use pickbox_types::observation::Place;
 

@@ -9,7 +9,7 @@ use crossbeam_channel::{Receiver, Sender, TryRecvError, TrySendError, never, sel
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token, Waker};
 use pickbox_fs::Folder;
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use pickbox_types::ignored::Ignored;
 use pickbox_types::name::RelPath;
 use pickbox_types::observation::{OwnService, Question, Sighting, WatchFocus};

@@ -4,10 +4,11 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use inotify::EventMask;
-use pickbox_fs::{Dir, FolderError, Found, Kind, Stat};
+use pickbox_fs::{Dir, FolderError, Found};
 use pickbox_types::ignored::is_ignore_file;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::observation::{Flushed, Hint, Observation, Place, Question, Seen, Sighting};
+use pickbox_types::stat::{Kind, Stat};
 use pickbox_types::time::Time;
 use pickbox_types::zones::Zone;
 use rustix::io::Errno;

@@ -243,7 +243,7 @@ fn a_file_that_stays_open_is_left_alone_where_a_rule_says_so() {
 /// Source: trap T27, fault 51. `/` has mounts below it on any Linux.
 #[test]
 fn mounts_below_the_folder_are_named_and_not_entered() {
-    let now = pickbox_raft::clock::now();
+    let now = pickbox_support::clock::now();
     let folder = Folder::open(std::path::Path::new("/")).unwrap();
     let mut watcher = Watcher::open(folder, Vec::new(), options(None, &[]), now).unwrap();
     let dir = watcher.root().unwrap();

@@ -40,7 +40,7 @@ impl Rig {
         }
         make(&temp.path().join("folder"));
         let open = |name: &str| Folder::open(&temp.path().join(name)).unwrap();
-        let now = pickbox_raft::clock::now();
+        let now = pickbox_support::clock::now();
         let watcher =
             Watcher::open(open("folder"), vec![open("quarantine")], options, now).unwrap();
         let mut rig = Self { temp, watcher, now, _no_forks: no_forks };
@@ -156,7 +156,7 @@ fn the_first_walk_lists_the_whole_folder() {
     fs::create_dir_all(temp.path().join("a/b")).unwrap();
     fs::write(temp.path().join("a/b/f"), "x").unwrap();
     fs::write(temp.path().join("top"), "x").unwrap();
-    let now = pickbox_raft::clock::now();
+    let now = pickbox_support::clock::now();
     let watcher =
         Watcher::open(Folder::open(temp.path()).unwrap(), Vec::new(), WatchOptions::default(), now)
             .unwrap();
@@ -815,7 +815,7 @@ fn a_folder_that_was_replaced_is_taken_up_again_when_it_is_back() {
 fn a_folder_that_went_with_the_directory_above_is_missed() {
     let above = tempfile::tempdir().unwrap();
     fs::create_dir_all(above.path().join("a/folder")).unwrap();
-    let now = pickbox_raft::clock::now();
+    let now = pickbox_support::clock::now();
     let folder = Folder::open(&above.path().join("a/folder")).unwrap();
     let watcher = Watcher::open(folder, Vec::new(), WatchOptions::default(), now).unwrap();
     let mut rig = Rig { temp: above, watcher, now, _no_forks: NoForks::hold() };
@@ -885,7 +885,7 @@ fn without_watches_directories_are_swept() {
 #[test]
 fn what_cannot_be_listed_is_named() {
     // Root may read everything, so another mount is used as the directory that cannot be entered.
-    let now = pickbox_raft::clock::now();
+    let now = pickbox_support::clock::now();
     let folder = Folder::open(std::path::Path::new("/")).unwrap();
     let mut watcher = Watcher::open(folder, Vec::new(), WatchOptions::default(), now).unwrap();
     let root = watcher.root().unwrap();
@@ -992,7 +992,7 @@ fn with_no_instance() {
     let temp = tempfile::tempdir().unwrap();
     let folder = Folder::open(temp.path()).unwrap();
     let error =
-        Watcher::open(folder, Vec::new(), WatchOptions::default(), pickbox_raft::clock::now())
+        Watcher::open(folder, Vec::new(), WatchOptions::default(), pickbox_support::clock::now())
             .unwrap_err();
     assert!(error.to_string().contains("sysctl -w fs.inotify.max_user_instances="), "{error}");
 }

@@ -100,7 +100,7 @@ mod tests {
             fs.make_dir("folder").unwrap();
             fs.make_dir("folder/d").unwrap();
             fs.write("folder/d/f", b"text").unwrap();
-            let now = pickbox_raft::clock::now();
+            let now = pickbox_support::clock::now();
             let steps = Steps::new(fs.folder("folder").unwrap(), Vec::new(), now).unwrap();
             let mut world = Self { fs, steps, now };
             world.refuse(refused);
@@ -179,7 +179,7 @@ mod tests {
     #[test]
     fn a_failed_look_does_not_cancel_a_new_listing() {
         let (mut tree, mut unreadable) = (Tree::default(), Unreadable::default());
-        let now = pickbox_raft::clock::now();
+        let now = pickbox_support::clock::now();
         unreadable.add(&mut tree, None, Tried::Listing, now);
         unreadable.add(&mut tree, None, Tried::Look, now);
         assert_eq!(unreadable.take_due(now + RETRY_EVERY).get(&None), Some(&Tried::Listing));

@@ -238,7 +238,7 @@ impl Walks {
 /// were started together do not scan together. The last digits of the clock are random enough for
 /// that.
 fn early(every: Duration) -> Duration {
-    let percent = pickbox_raft::clock::wall().subsec_micros() % 20;
+    let percent = pickbox_support::clock::wall().subsec_micros() % 20;
     every.saturating_mul(100 - percent - 1) / 100
 }
 
@@ -248,7 +248,7 @@ mod tests {
 
     #[test]
     fn a_flush_does_not_wait_for_a_long_pause() {
-        let (start, took) = (pickbox_raft::clock::now(), Duration::from_millis(3));
+        let (start, took) = (pickbox_support::clock::now(), Duration::from_millis(3));
         let (mut walks, now) = (Walks::new(None, start), start + took);
         (0..10).for_each(|_| walks.ended(now));
         walks.request(RelPath::root());

@@ -13,10 +13,10 @@ mod tests;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
+use pickbox_support::terminal::{shell_path, shell_word};
 pub use pickbox_types::advice::inert;
 use pickbox_types::advice::starts_command;
 use pickbox_types::name::RelPath;
-use pickbox_types::terminal::{shell_path, shell_word};
 
 pub use self::folder_id::FolderId;
 use crate::report::status::StatusReport;

@@ -1,4 +1,4 @@
-//! Reads back command lines whose words [`shell_word`](pickbox_types::terminal::shell_word) has quoted.
+//! Reads back command lines whose words [`shell_word`](pickbox_support::terminal::shell_word) has quoted.
 
 /// The words of a line, with their quotes. Joined by spaces they are the line again.
 pub(super) fn words(line: &str) -> Vec<&str> {

@@ -47,7 +47,8 @@ mod words;
 use std::fmt;
 use std::time::Duration;
 
-use pickbox_types::files::{Check, Expect, Index, Step, Transaction};
+use pickbox_raft_core::ids::Index;
+use pickbox_types::files::{Check, Expect, Step, Transaction};
 use pickbox_types::history_rows::HistoryKey;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::past::PastQuery;

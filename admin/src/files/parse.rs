@@ -3,7 +3,8 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use pickbox_types::files::{Expect, Index, LOCK_TTL_MS};
+use pickbox_raft_core::ids::Index;
+use pickbox_types::files::{Expect, LOCK_TTL_MS};
 use pickbox_types::name::RelPath;
 use pickbox_types::once::{KEY_BYTES, KEY_TTL_MS};
 use pickbox_types::requests::Freshness;

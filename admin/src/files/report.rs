@@ -1,6 +1,7 @@
 //! The JSON answers of the file API.
 
-use pickbox_types::files::{Entry, FileChange, Index, PastVersion};
+use pickbox_raft_core::ids::Index;
+use pickbox_types::files::{Entry, FileChange, PastVersion};
 use pickbox_types::history_rows::Reason;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::record::Body;

@@ -5,13 +5,15 @@
 
 use std::collections::BTreeMap;
 
+use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
 use pickbox_types::files::{
-    DraftId, Entry, Expect, FileAnswer, FileQuery, Index, Source, Step, Transaction,
+    DraftId, Entry, Expect, FileAnswer, FileQuery, Source, Step, Transaction,
 };
 use pickbox_types::locks::Locks;
 use pickbox_types::name::RelPath;
 use pickbox_types::once::{KeyClaim, KeyHash};
+use pickbox_types::past::{CONTENT_PIECE_BYTES, PastAnswer, PastQuery};
 use pickbox_types::record::Body;
 
 use super::past::{ChangesReport, SnapshotList, SnapshotsReport, TreeReport};
@@ -25,7 +27,6 @@ use crate::advice::path_word;
 use crate::protocol::answer;
 use crate::protocol::node::{Freshness, Lookup, Reply, Request};
 use crate::protocol::refusal::{Code, Refusal};
-use pickbox_types::past::{CONTENT_PIECE_BYTES, PastAnswer, PastQuery};
 
 /// What to do next.
 #[derive(Debug, PartialEq, Eq)]

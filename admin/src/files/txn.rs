@@ -18,9 +18,8 @@
 //! optional. Unknown fields are refused, so that a misspelt `if` does not go unchecked.
 
 use base64::Engine;
-use pickbox_types::files::{
-    Check, Expect, Index, Source, Step, TRANSACTION_BYTES_MAX, Transaction,
-};
+use pickbox_raft_core::ids::Index;
+use pickbox_types::files::{Check, Expect, Source, Step, TRANSACTION_BYTES_MAX, Transaction};
 use pickbox_types::name::RelPath;
 use pickbox_types::record::Body;
 use pickbox_types::restoring::{FileData, JobMark, StateHash};

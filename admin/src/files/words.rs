@@ -4,7 +4,7 @@
 //! escapes of [`path_text`](crate::text::path_text) work inside and outside of quotes. The folder itself is `.`,
 //! which is no valid name.
 
-use pickbox_types::files::Index;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::name::{Name, RelPath};
 
 use crate::protocol::arguments::parse_number;

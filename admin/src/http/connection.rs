@@ -8,8 +8,8 @@ use std::time::Instant;
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimePrinter;
 use mio::net::TcpStream;
-use pickbox_raft::clock;
 use pickbox_raft::credentials::Uid;
+use pickbox_support::clock;
 
 use super::Site;
 use super::head::{self, Head, HostNames, Method, Persistence};

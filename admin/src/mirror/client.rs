@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io::{self, Read, Write};
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::mirrors::MirrorReport;
 use pickbox_types::name::RelPath;
 use pickbox_types::past::Depth;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use pickbox_raft::core::ids::{ClusterId, Fingerprint, Index};
+use pickbox_raft_core::ids::{ClusterId, Fingerprint, Index};
 use pickbox_types::mirrors::MirrorReport;
 use pickbox_types::name::RelPath;
 use pickbox_types::past::Depth;

@@ -1,6 +1,6 @@
 //! The changes of a directory in their order. They tell a copy what was renamed, and what must appear first.
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::history_rows::HistoryKey;
 use pickbox_types::name::RelPath;

@@ -7,7 +7,7 @@ mod metrics;
 use std::borrow::Cow;
 use std::time::Duration;
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use serde::Serialize;
 
 pub use metrics::{METRICS, Metric, MetricKind, names, text};

@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use pickbox_types::terminal::escaped;
+use pickbox_support::terminal::escaped;
 use serde::Serialize;
 
 use crate::advice::{Adviser, inert};

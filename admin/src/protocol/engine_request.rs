@@ -7,19 +7,18 @@
 
 use std::time::Duration;
 
+use pickbox_raft_core::ids::Index;
 use pickbox_types::alert_board::BoardChange;
 use pickbox_types::content_id::ContentId;
-use pickbox_types::files::{FileAnswer, FileQuery, FileRefusal, Index};
+use pickbox_types::files::{FileAnswer, FileQuery, FileRefusal};
 use pickbox_types::hook_status::HOOKS_MAX;
 use pickbox_types::ignored::IGNORE_BYTES_MAX;
 use pickbox_types::name::RelPath;
-use pickbox_types::op::Refusal as Cannot;
-use pickbox_types::op::Take;
+use pickbox_types::op::{Refusal as Cannot, Take};
 use pickbox_types::record::Body;
-use pickbox_types::requests::HeldFiles;
 use pickbox_types::requests::{
-    Answer, Availability, ConflictLine, ConflictPage, ConflictSide, Freshness, HoldChoice, Partial,
-    Piece as Part, Query, VersionLine,
+    Answer, Availability, ConflictLine, ConflictPage, ConflictSide, Freshness, HeldFiles,
+    HoldChoice, Partial, Piece as Part, Query, VersionLine,
 };
 use pickbox_types::status::HoldLine;
 

@@ -1,9 +1,9 @@
 //! The request `RULE`: lists and changes the rules by pattern.
 
-use pickbox_types::files::Index;
+use pickbox_raft_core::ids::Index;
+use pickbox_support::terminal::escaped;
 use pickbox_types::pattern::Pattern;
 use pickbox_types::rules::{PATTERNS_BYTES_MAX, RULES_MAX, RuleChange, RuleRefusal};
-use pickbox_types::terminal::escaped;
 use pickbox_types::why::RuleLine;
 use pickbox_types::writers::Fence;
 

@@ -176,9 +176,9 @@ pub(crate) fn refusal(reason: ServiceRefusal) -> Refusal {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_raft_core::ids::Index;
     use pickbox_types::cuts::open::{IoMode, OpenFile};
     use pickbox_types::cuts::{PauseMessage, PauseStep, WriteAccess};
-    use pickbox_types::files::Index;
     use pickbox_types::name::RelPath;
 
     use super::*;

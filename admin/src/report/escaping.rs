@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 
+use pickbox_support::terminal::escaped;
 use pickbox_types::alarm::Alarm;
 use pickbox_types::node_status::NodeStatus;
-use pickbox_types::terminal::escaped;
 
 use crate::report::problems::Problem;
 use crate::report::status::StatusReport;
@@ -77,9 +77,9 @@ fn escape<'a>(texts: impl IntoIterator<Item = &'a mut String>) {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_support::terminal::is_misleading;
     use pickbox_types::name::RelPath;
     use pickbox_types::node_status::{Hold, OverdueWork, WorkKind};
-    use pickbox_types::terminal::is_misleading;
 
     use super::*;
     use crate::report::problems::ProblemKind;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use pickbox_support::terminal::escaped;
 use pickbox_types::services::{ListedService, ServiceState};
-use pickbox_types::terminal::escaped;
 use pickbox_types::writers::WriterStatus;
 use serde::Serialize;
 
@@ -159,7 +159,7 @@ impl ServiceBrief {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_types::files::Index;
+    use pickbox_raft_core::ids::Index;
     use pickbox_types::services::{
         Ailment, HostCondition, Maintenance, ServiceOrder, ServiceRecord, Turn, TurnEnd, TurnPhase,
     };

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
+use pickbox_support::terminal::{escaped, shell_word};
 use pickbox_types::mirror_status::MirrorStatus;
 use pickbox_types::name::RelPath;
 use pickbox_types::owner::AccountMapping;
 use pickbox_types::scrub::ScrubReport;
 use pickbox_types::status::Hindered;
-use pickbox_types::terminal::{escaped, shell_word};
 use serde::{Deserialize, Serialize};
 
 use crate::advice::Adviser;

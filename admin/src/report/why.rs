@@ -1,6 +1,6 @@
 //! Explains in sentences why a path is as it is: a pure function of the facts.
 
-use pickbox_types::terminal::escaped;
+use pickbox_support::terminal::escaped;
 use pickbox_types::why::{
     Agreed, Disk, FileOnDisk, Kind, NodeFacts, PendingWork, Program, Reason, RuleLine,
     VersionSummary, WhyReport, error_words,

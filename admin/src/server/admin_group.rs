@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use nix::unistd::{Group, User, getgrouplist};
-use pickbox_raft::clock;
 use pickbox_raft::credentials::{Uid, is_self_or_root};
+use pickbox_support::clock;
 
 use crate::server::authority::Caller;
 use crate::server::denial::GroupNames;

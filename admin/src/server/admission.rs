@@ -125,9 +125,11 @@ fn in_place_of(slot: Option<&ConnectionSlot>) -> Admission {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use pickbox_raft::clock;
     use std::time::Duration;
+
+    use pickbox_support::clock;
+
+    use super::*;
 
     const ELSEWHERE: ConnectionQuota =
         ConnectionQuota::Elsewhere(IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 1)));

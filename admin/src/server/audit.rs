@@ -65,8 +65,9 @@ impl Audit {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_support::clock;
+
     use super::*;
-    use pickbox_raft::clock;
 
     #[test]
     fn a_flood_is_counted_and_not_written() {

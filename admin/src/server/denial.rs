@@ -1,6 +1,6 @@
 //! What each right grants, and the answer to a client that lacks one.
 
-use pickbox_types::terminal::shell_word;
+use pickbox_support::terminal::shell_word;
 
 use crate::protocol::refusal::{Code, Refusal};
 use crate::server::authority::{Caller, Need};

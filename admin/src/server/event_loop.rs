@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, Sender, bounded};
 use mio::{Events, Interest, Poll, Token, Waker};
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use pickbox_types::files::{DraftId, FileAnswer};
 use pickbox_types::services::ListedService;
 

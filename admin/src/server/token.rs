@@ -161,8 +161,9 @@ pub(crate) fn network(address: IpAddr) -> IpAddr {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_support::clock;
+
     use super::*;
-    use pickbox_raft::clock;
 
     const SECRET: &[u8] = b"0123456789abcdef";
 

@@ -3,7 +3,7 @@
 
 use std::fmt::Write;
 
-pub use pickbox_types::terminal::is_misleading;
+pub use pickbox_support::terminal::is_misleading;
 use serde::Serialize;
 
 /// The value in one line. Control characters and those that change the direction of writing are escaped as

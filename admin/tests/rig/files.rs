@@ -1,17 +1,18 @@
 //! Files as the node behind the server has them: in memory, but by the rules.
 #![allow(clippy::indexing_slicing, reason = "tests")]
 
-use pickbox_types::past::PastRefusal;
 use std::collections::BTreeMap;
 
 use pickbox_admin::Reply;
 use pickbox_admin::node::Piece;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::files::{
-    DraftId, Entry, Expect, FileAnswer, FileChange, FileQuery, FileRefusal, Index, Source, Step,
+    DraftId, Entry, Expect, FileAnswer, FileChange, FileQuery, FileRefusal, Source, Step,
     Transaction,
 };
 use pickbox_types::name::RelPath;
+use pickbox_types::past::PastRefusal;
 use pickbox_types::record::Body;
 
 /// What the log says, and what is being written.

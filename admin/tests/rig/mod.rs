@@ -104,9 +104,9 @@ impl Node for FakeNode {
 impl FakeNode {
     /// Waits until `count` requests are held.
     pub(crate) fn await_held(&self, count: usize) {
-        let end = pickbox_raft::clock::now() + PATIENCE;
+        let end = pickbox_support::clock::now() + PATIENCE;
         while self.waiting.lock().unwrap().len() < count {
-            assert!(pickbox_raft::clock::now() < end, "the request did not arrive");
+            assert!(pickbox_support::clock::now() < end, "the request did not arrive");
             std::thread::yield_now();
         }
     }

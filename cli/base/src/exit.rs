@@ -7,7 +7,7 @@ use std::{fmt, io};
 
 use pickbox_admin::Code;
 use pickbox_restore::Obstacle;
-use pickbox_store::links::StrayLink;
+use pickbox_types::links::StrayLink;
 
 use crate::settings::options::ADMIN_PORT_ABOVE;
 

@@ -6,7 +6,7 @@ use std::ops::Deref;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use pickbox_raft::terminal::shell_word;
+use pickbox_support::terminal::shell_word;
 
 use crate::exit::CliError;
 use crate::files::{self, Directory, PUBLIC_DIRECTORY};

@@ -8,8 +8,8 @@ use std::sync::{Mutex, PoisonError};
 
 use log::{Level, LevelFilter, Log, Metadata, Record};
 use pickbox_admin::advice::needs_folder;
-use pickbox_raft::clock;
-use pickbox_raft::terminal::escaped;
+use pickbox_support::clock;
+use pickbox_support::terminal::escaped;
 
 use self::repeats::Repeats;
 use crate::installed::mark::adviser_of;

@@ -4,9 +4,10 @@ use std::fs::DirBuilder;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::Path;
 
-use pickbox_raft::terminal::shell_path;
-use pickbox_store::folder::{Dir, Folder, Properties, Stat};
-use pickbox_store::owner::Ids;
+use pickbox_fs::{Dir, Folder, Properties};
+use pickbox_support::terminal::shell_path;
+use pickbox_types::owner::Ids;
+use pickbox_types::stat::Stat;
 use rustix::process::geteuid;
 
 const PRIVATE: u16 = 0o700;

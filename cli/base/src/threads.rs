@@ -5,7 +5,7 @@ use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 /// The end of a thread. `failure` is `None` if all was well.
 #[derive(Debug)]

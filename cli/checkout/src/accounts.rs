@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_store::access_list::Principal;
-use pickbox_store::folder::{AccountUnknown, Accounts, Dir, KeptNumbers, LocalAccount};
-use pickbox_store::name::RelPath;
-use pickbox_store::owner::{Account, AccountKind, Ids};
+use pickbox_fs::{AccountUnknown, Accounts, Dir, KeptNumbers, LocalAccount};
+use pickbox_types::access_list::Principal;
+use pickbox_types::name::RelPath;
+use pickbox_types::owner::{Account, AccountKind, Ids};
 use serde::{Deserialize, Serialize};
 
 use crate::own_numbers::OwnNumbers;
@@ -230,9 +230,9 @@ impl TreeAccounts {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_store::folder::FakeNameService;
-    use pickbox_store::owner::{AccountMapping, Owner};
-    use pickbox_store::record::{Attributes, Body};
+    use pickbox_fs::FakeNameService;
+    use pickbox_types::owner::{AccountMapping, Owner};
+    use pickbox_types::record::{Attributes, Body};
 
     use super::*;
 

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_store::content_id::ContentId;
-use pickbox_store::folder::{Accounts, Dir, Kind, Properties, Stat};
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::owner::AccountMapping;
-use pickbox_store::record::Body;
-use pickbox_store::xattr::Xattrs;
+use pickbox_fs::{Accounts, Dir, Properties};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::owner::AccountMapping;
+use pickbox_types::record::Body;
+use pickbox_types::stat::{Kind, Stat};
+use pickbox_types::xattr::Xattrs;
 use serde::{Deserialize, Serialize};
 
 use crate::accounts::{AccountNumbers, TreeAccounts};

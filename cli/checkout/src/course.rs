@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use pickbox_admin::mirror::OrderedChange;
-use pickbox_store::name::RelPath;
+use pickbox_types::name::RelPath;
 
 use crate::tree::{WantedTree, take_moved, within};
 

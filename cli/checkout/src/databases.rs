@@ -4,15 +4,15 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use pickbox_raft::clock;
-use pickbox_store::folder::{Dir, FolderError};
-use pickbox_store::name::{Name, RelPath};
+use pickbox_fs::{Dir, FolderError};
 use pickbox_store::sqlite::SideFile;
 use pickbox_store::sqlite::files::{DatabaseStamp, is_empty, may_be_database, user_of};
 use pickbox_store::sqlite::held::HeldDatabase;
 use pickbox_store::sqlite::placing::{
     Attempt, Cleared, DatabasePlacer, DatabaseWait, StagedVersion,
 };
+use pickbox_support::clock;
+use pickbox_types::name::{Name, RelPath};
 
 use crate::failure::CopyFailure;
 

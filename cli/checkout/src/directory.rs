@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use pickbox_admin::mirror::{OrderedChange, UntrackedFile};
 use pickbox_admin::table::bytes_words;
-use pickbox_store::folder::{Dir, Folder, FolderError, Space};
-use pickbox_store::ignored::OWN;
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::past::Depth;
-use pickbox_store::record::Body;
+use pickbox_fs::{Dir, Folder, FolderError, Space};
+use pickbox_types::ignored::OWN;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::past::Depth;
+use pickbox_types::record::Body;
 
 use crate::attributes::HostRights;
 use crate::course::Course;

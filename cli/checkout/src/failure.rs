@@ -4,8 +4,8 @@ use std::fmt;
 use std::io::{self, ErrorKind};
 
 use pickbox_admin::mirror::FeedRefusal;
-use pickbox_store::folder::{AccountUnknown, FolderError};
-use pickbox_store::name::RelPath;
+use pickbox_fs::{AccountUnknown, FolderError};
+use pickbox_types::name::RelPath;
 
 /// A failure, by what helps against it.
 #[derive(Debug)]

@@ -4,12 +4,12 @@ use std::collections::HashMap;
 use std::io::{self, Read, Write};
 
 use pickbox_admin::mirror::{Chunk, FilePart, READ_BYTES_MAX};
-use pickbox_store::content_id::ContentId;
+use pickbox_fs::File;
 use pickbox_store::contents::chunks::CHUNK_BYTES_MIN;
 use pickbox_store::contents::list_chunks;
-use pickbox_store::folder::File;
-use pickbox_store::hasher::Hasher;
-use pickbox_store::name::RelPath;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::hasher::Hasher;
+use pickbox_types::name::RelPath;
 
 use crate::failure::CopyFailure;
 use crate::similar::is_large;

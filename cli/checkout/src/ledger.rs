@@ -7,11 +7,12 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use pickbox_raft::core::ids::{ClusterId, Index};
-use pickbox_store::folder::{Dir, File, FolderError, Stat};
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::past::Depth;
-use pickbox_store::record::Body;
+use pickbox_fs::{Dir, File, FolderError};
+use pickbox_raft_core::ids::{ClusterId, Index};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::past::Depth;
+use pickbox_types::record::Body;
+use pickbox_types::stat::Stat;
 use serde::{Deserialize, Serialize};
 
 use crate::attributes::{HostRights, RightsMark};

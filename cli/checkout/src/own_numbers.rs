@@ -1,10 +1,10 @@
 //! The numbers that accounts had on this host while they existed. Their files keep those after a `usermod -l`. Any other
 //! number of a missing account is only lent, and is taken back when an account gets it.
 
-use pickbox_store::access_list::Principal;
-use pickbox_store::folder::{Dir, KeptNumbers};
-use pickbox_store::owner::AccountKind;
+use pickbox_fs::{Dir, KeptNumbers};
 use pickbox_store::state_file::{self, Survives};
+use pickbox_types::access_list::Principal;
+use pickbox_types::owner::AccountKind;
 
 const FILE: &str = "mirror.accounts";
 

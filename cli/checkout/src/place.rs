@@ -2,13 +2,14 @@
 
 mod whole;
 
-use pickbox_store::folder::{Dir, Folder, FolderError, Kind, Properties, Stat};
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::record::Body;
+use pickbox_fs::{Dir, Folder, FolderError, Properties};
 use pickbox_store::sqlite::held::HeldDatabase;
 use pickbox_store::sqlite::placing::{Cleared, StagedVersion};
 use pickbox_store::sqlite::writing::WrittenDatabase;
-use pickbox_store::time::Time;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::Body;
+use pickbox_types::stat::{Kind, Stat};
+use pickbox_types::time::Time;
 
 pub(crate) use self::whole::{Wholes, forget_staged_trees};
 use crate::attributes::HostRights;

@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_store::folder::{Kind, Stat};
-use pickbox_store::name::RelPath;
-use pickbox_store::record::Body;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::Body;
+use pickbox_types::stat::{Kind, Stat};
 
 use crate::tree::{WantedTree, upwards};
 

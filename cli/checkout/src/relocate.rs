@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_store::name::RelPath;
-use pickbox_store::past::Depth;
-use pickbox_store::record::Body;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::Depth;
+use pickbox_types::record::Body;
 
 use crate::attributes::HostRights;
 use crate::course::{Arrival, Course, Rank};

@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use pickbox_store::content_id::ContentId;
-use pickbox_store::folder::{Dir, File};
-use pickbox_store::name::Name;
+use pickbox_fs::{Dir, File};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::Name;
 
 /// The files of the pass that is running. Clones share them.
 #[derive(Clone, Debug, Default)]

@@ -2,9 +2,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use pickbox_store::content_id::ContentId;
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::record::Body;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::Body;
 
 use crate::attributes::RightsMark;
 use crate::ledger::WrittenFiles;

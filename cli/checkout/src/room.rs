@@ -1,6 +1,6 @@
 //! Decides what to do when the disk has no room for the new files beside the old ones. Pure.
 
-use pickbox_store::record::Body;
+use pickbox_types::record::Body;
 
 /// What a file takes at least.
 const BLOCK_BYTES: u64 = 4096;

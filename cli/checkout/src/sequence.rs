@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::record::Body;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::Body;
 
 use crate::course::{Course, Rank};
 use crate::plan::{FoundEntries, PassPlan};

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use pickbox_admin::mirror::READ_BYTES_MAX;
-use pickbox_store::name::RelPath;
+use pickbox_types::name::RelPath;
 
 /// The large files of the directory, by their names without version numbers, and by their sizes.
 #[derive(Debug, Default)]

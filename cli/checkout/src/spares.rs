@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pickbox_store::folder::{Dir, File, Folder, Stat, free_bytes};
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::record::Attributes;
+use pickbox_fs::{Dir, File, Folder, free_bytes};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::Attributes;
+use pickbox_types::stat::Stat;
 
 use crate::fetch::WantedFile;
 use crate::ledger::TreePosition;

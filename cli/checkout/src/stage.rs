@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use pickbox_admin::mirror::{FeedRefusal, READ_PARTS_MAX};
-use pickbox_store::content_id::ContentId;
-use pickbox_store::folder::{Dir, File, Folder, FolderError, Kind, Properties, Stat};
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::record::{Attributes, Body};
+use pickbox_fs::{Dir, File, Folder, FolderError, Properties};
 use pickbox_store::sqlite::files::has_side_content;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::{Attributes, Body};
+use pickbox_types::stat::{Kind, Stat};
 
 use crate::attributes::HostRights;
 use crate::failure::CopyFailure;

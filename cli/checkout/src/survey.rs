@@ -1,13 +1,14 @@
 //! Examines the suspect paths on the disk.
 
-use pickbox_store::content_id::ContentId;
-use pickbox_store::folder::{Dir, File, Folder, FolderError, Kind, Stat};
-use pickbox_store::hasher::Hasher;
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::past::Depth;
-use pickbox_store::record::Body;
+use pickbox_fs::{Dir, File, Folder, FolderError};
 use pickbox_store::sqlite::SideFile;
 use pickbox_store::sqlite::files::{has_side_content, may_be_database};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::hasher::Hasher;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::past::Depth;
+use pickbox_types::record::Body;
+use pickbox_types::stat::{Kind, Stat};
 
 use crate::attributes::HostRights;
 use crate::ledger::WrittenFiles;

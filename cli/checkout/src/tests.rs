@@ -9,14 +9,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use pickbox_admin::mirror::{Chunk, FeedRefusal, FilePart, OrderedChange};
-use pickbox_raft::core::ids::{ClusterId, Index};
-use pickbox_store::content_id::ContentId;
-use pickbox_store::folder::simulated::FileSystem;
-use pickbox_store::folder::{Accounts, Folder};
-use pickbox_store::name::RelPath;
-use pickbox_store::owner::{AccountMapping, Ids};
-use pickbox_store::past::Depth;
-use pickbox_store::record::{Attributes, Body};
+use pickbox_fs::simulated::FileSystem;
+use pickbox_fs::{Accounts, Folder};
+use pickbox_raft_core::ids::{ClusterId, Index};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::RelPath;
+use pickbox_types::owner::{AccountMapping, Ids};
+use pickbox_types::past::Depth;
+use pickbox_types::record::{Attributes, Body};
 use proptest::prelude::*;
 use rustix::io::Errno;
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_store::name::RelPath;
-use pickbox_store::past::Depth;
-use pickbox_store::record::{Attributes, Body};
+use pickbox_types::name::RelPath;
+use pickbox_types::past::Depth;
+use pickbox_types::record::{Attributes, Body};
 
 /// One entry of the cluster's tree.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,10 +4,10 @@
 use std::collections::HashSet;
 
 use pickbox_admin::mirror::UntrackedFile;
-use pickbox_store::content_id::ContentId;
-use pickbox_store::folder::{Dir, Folder, FolderError};
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::record::Body;
+use pickbox_fs::{Dir, Folder, FolderError};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::Body;
 
 use crate::failure::CopyFailure;
 use crate::fetch::GrowingFile;

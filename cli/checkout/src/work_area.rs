@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use pickbox_store::folder::{Dir, Folder, FolderError, Kind, Properties, Stat};
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::owner::Ids;
+use pickbox_fs::{Dir, Folder, FolderError, Properties};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::owner::Ids;
+use pickbox_types::stat::{Kind, Stat};
 use rustix::io::Errno;
 
 use crate::spares::SPARES;

@@ -5,12 +5,11 @@
 
 use std::io;
 
-use pickbox_store::folder::{
-    AccountUnknown, Accounts, Dir, File, Folder, FolderError, Properties, Stat,
-};
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::owner::Ids;
-use pickbox_store::record::{Attributes, Body};
+use pickbox_fs::{AccountUnknown, Accounts, Dir, File, Folder, FolderError, Properties};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::owner::Ids;
+use pickbox_types::record::{Attributes, Body};
+use pickbox_types::stat::Stat;
 
 use crate::attributes::has_all_xattrs;
 use crate::work_area::HostUser;
@@ -279,8 +278,8 @@ mod tests {
     use std::os::unix::fs::MetadataExt;
     use std::path::Path;
 
-    use pickbox_store::content_id::ContentId;
-    use pickbox_store::owner::AccountMapping;
+    use pickbox_types::content_id::ContentId;
+    use pickbox_types::owner::AccountMapping;
 
     use super::*;
 

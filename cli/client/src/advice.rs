@@ -9,7 +9,7 @@ use pickbox_admin::client::Address;
 use pickbox_admin::node::Freshness;
 use pickbox_base::installed::mark::adviser_of;
 use pickbox_base::text::subject;
-use pickbox_raft::terminal::shell_word;
+use pickbox_support::terminal::shell_word;
 
 use crate::ask::with_client;
 use crate::folders::Folders;

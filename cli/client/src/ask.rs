@@ -14,7 +14,7 @@ use pickbox_base::exit::CliError;
 use pickbox_base::settings::secret_file;
 use pickbox_base::text::output;
 use pickbox_raft::credentials::{self, Uid};
-use pickbox_store::name::RelPath;
+use pickbox_types::name::RelPath;
 use serde::Deserialize;
 
 use crate::failed;

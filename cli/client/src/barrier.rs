@@ -6,9 +6,9 @@ use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::node::Scope;
 use pickbox_base::exit::CliError;
-use pickbox_raft::clock;
-use pickbox_store::files::Index;
-use pickbox_store::name::RelPath;
+use pickbox_raft_core::ids::Index;
+use pickbox_support::clock;
+use pickbox_types::name::RelPath;
 
 use crate::ask::with_client;
 

@@ -21,11 +21,11 @@ use pickbox_base::installed::mark::{has_id, mark_of};
 use pickbox_base::installed::mirrors::InstalledMirror;
 use pickbox_base::installed::nodes::InstalledNode;
 use pickbox_base::settings::options::default_state_dir;
+use pickbox_fs::bind_sources;
 use pickbox_raft::credentials::{self, Uid};
-use pickbox_raft::terminal::shell_path;
-use pickbox_store::files::Index;
-use pickbox_store::folder::bind_sources;
-use pickbox_store::name::RelPath;
+use pickbox_raft_core::ids::Index;
+use pickbox_support::terminal::shell_path;
+use pickbox_types::name::RelPath;
 
 use crate::ask::{self, is_person};
 use crate::path_word::{physical, shown};

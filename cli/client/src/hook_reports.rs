@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use pickbox_admin::client::Target;
 use pickbox_base::exit::CliError;
-use pickbox_store::alert_board::{AlertBoard, SentAlert};
-use pickbox_store::hook_status::HookStatus;
+use pickbox_types::alert_board::{AlertBoard, SentAlert};
+use pickbox_types::hook_status::HookStatus;
 
 use crate::ask::{ask_within, ok_of, parse};
 

@@ -10,7 +10,7 @@ use pickbox_base::installed::host_files::HostFiles;
 use pickbox_base::installed::nodes::has_unreadable;
 use pickbox_base::settings::config::SETTINGS_DIR;
 use pickbox_base::text::output::say;
-use pickbox_raft::terminal::shell_path;
+use pickbox_support::terminal::shell_path;
 
 use crate::ask::CONNECT;
 use crate::folders::Folders;

@@ -4,8 +4,8 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use pickbox_store::folder::bind_sources;
-use pickbox_store::name::RelPath;
+use pickbox_fs::bind_sources;
+use pickbox_types::name::RelPath;
 
 use crate::path_word::{below, physical};
 

@@ -7,9 +7,9 @@ use pickbox_admin::files::client::NoPast;
 use pickbox_admin::{Code, path_text};
 use pickbox_base::exit::CliError;
 use pickbox_base::text::output::say;
-use pickbox_store::links::{Followed, follow};
-use pickbox_store::name::RelPath;
-use pickbox_store::record::Body;
+use pickbox_types::links::{Followed, follow};
+use pickbox_types::name::RelPath;
+use pickbox_types::record::Body;
 
 use crate::node_client::found;
 use crate::path_word::as_path;

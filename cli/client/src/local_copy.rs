@@ -5,11 +5,11 @@
 use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
 
+use pickbox_fs::{Dir, File, Folder};
 use pickbox_restore::holes::HoleFinder;
-use pickbox_store::content_id::ContentId;
-use pickbox_store::folder::{Dir, File, Folder};
-use pickbox_store::hasher::ContentCheck;
-use pickbox_store::name::RelPath;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::hasher::ContentCheck;
+use pickbox_types::name::RelPath;
 use twox_hash::XxHash3_64;
 
 /// A file up to this size is held in memory. A larger one is read in pieces of this size.

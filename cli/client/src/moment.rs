@@ -7,8 +7,8 @@ use pickbox_admin::Code;
 use pickbox_admin::node::Freshness;
 use pickbox_base::exit::CliError;
 use pickbox_base::text::time_text;
-use pickbox_store::files::Index;
-use pickbox_store::past::{At, Moment};
+use pickbox_raft_core::ids::Index;
+use pickbox_types::past::{At, Moment};
 
 use crate::NodeClient;
 

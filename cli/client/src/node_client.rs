@@ -6,8 +6,8 @@ use pickbox_admin::files::client::{Client, FileError, NoPast};
 use pickbox_admin::node::Freshness;
 use pickbox_base::exit::CliError;
 use pickbox_restore::{ChangeReader, NotedChange};
-use pickbox_store::name::RelPath;
-use pickbox_store::past::{ChangeQuery, ChangeScope};
+use pickbox_types::name::RelPath;
+use pickbox_types::past::{ChangeQuery, ChangeScope};
 
 use crate::ask::fetch_status;
 use crate::reading::Access;

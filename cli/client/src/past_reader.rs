@@ -4,7 +4,7 @@ use pickbox_admin::node::Freshness;
 use pickbox_base::exit::CliError;
 use pickbox_base::text::output::Progress;
 use pickbox_restore::PastSource;
-use pickbox_store::past::{ChangeQuery, ChangeScope, NotedPage, TreePage, TreeQuery};
+use pickbox_types::past::{ChangeQuery, ChangeScope, NotedPage, TreePage, TreeQuery};
 
 use crate::NodeClient;
 

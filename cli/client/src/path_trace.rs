@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use pickbox_admin::node::Freshness;
 use pickbox_base::exit::CliError;
-use pickbox_raft::clock;
+use pickbox_raft_core::ids::Index;
 use pickbox_restore::PastSource;
-use pickbox_store::files::Index;
-use pickbox_store::name::RelPath;
-use pickbox_store::past::{ChangeOrder, ChangeQuery, ChangeScope};
+use pickbox_support::clock;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::{ChangeOrder, ChangeQuery, ChangeScope};
 
 use crate::node_client::found;
 use crate::path_word::{PathWord, as_path, below, working_directory};

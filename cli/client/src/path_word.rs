@@ -6,8 +6,8 @@ use std::path::{Component, Path, PathBuf};
 
 use pickbox_admin::path_text;
 use pickbox_base::exit::CliError;
-use pickbox_store::folder::bind_sources;
-use pickbox_store::name::RelPath;
+use pickbox_fs::bind_sources;
+use pickbox_types::name::RelPath;
 
 use crate::keeping_links;
 

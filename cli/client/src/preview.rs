@@ -11,13 +11,13 @@ use pickbox_admin::mirror::{Client, ClusterOwners};
 use pickbox_base::exit::AnyError;
 use pickbox_raft::guest::{DialError, GuestStream, dial_for_preview};
 use pickbox_raft::token::{Token, TokenKind};
-use pickbox_store::content_id::ContentId;
-use pickbox_store::files::Index;
-use pickbox_store::hasher::ContentCheck;
-use pickbox_store::ignored::is_own;
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::past::Depth;
-use pickbox_store::record::Body;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::hasher::ContentCheck;
+use pickbox_types::ignored::is_own;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::past::Depth;
+use pickbox_types::record::Body;
 use serde::Serialize;
 
 /// How long the node may be silent.

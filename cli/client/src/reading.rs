@@ -2,7 +2,7 @@
 //! mean it, and from the working directory, as a shell does.
 
 use pickbox_admin::node::Freshness;
-use pickbox_store::files::Index;
+use pickbox_raft_core::ids::Index;
 
 /// What a command does with a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,9 +2,9 @@
 
 use pickbox_admin::client::Target;
 use pickbox_base::exit::CliError;
-use pickbox_store::requests::Freshness;
-use pickbox_store::rules::RuleKey;
-use pickbox_store::why::RuleLine;
+use pickbox_types::requests::Freshness;
+use pickbox_types::rules::RuleKey;
+use pickbox_types::why::RuleLine;
 
 use crate::ask::{ask_ok, parse};
 

@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 
 use pickbox_base::settings::config::{Configuration, Variables};
 use pickbox_base::text::words;
+use pickbox_fs::processes;
 use pickbox_raft::credentials::{self, Uid};
-use pickbox_store::folder::processes;
 
 /// The flags of a daemon that decide its admin address.
 const ADDRESS_FLAGS: [&str; 3] = ["--host", "--port", "--admin-port"];

@@ -12,9 +12,9 @@ use pickbox_base::Host;
 use pickbox_base::exit::CliError;
 use pickbox_base::installed::service_layout::LocalService;
 use pickbox_base::text::output::say;
-use pickbox_raft::terminal::shell_word;
-use pickbox_store::name::RelPath;
-use pickbox_store::services::{ServiceRecord, is_service_name};
+use pickbox_support::terminal::shell_word;
+use pickbox_types::name::RelPath;
+use pickbox_types::services::{ServiceRecord, is_service_name};
 
 use crate::folders::Folders;
 use crate::path_word::{PathWord, as_path, below, working_directory};

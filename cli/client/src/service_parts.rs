@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use pickbox_base::installed::service_layout::ServiceLayout;
-use pickbox_store::name::RelPath;
-use pickbox_store::services::{ListedService, ServiceRecord};
+use pickbox_types::name::RelPath;
+use pickbox_types::services::{ListedService, ServiceRecord};
 
 use crate::path_word::{as_path, below};
 

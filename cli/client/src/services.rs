@@ -4,12 +4,12 @@ use pickbox_admin::client::Target;
 use pickbox_admin::service_briefs::ServiceBrief;
 use pickbox_admin::{Code, StatusReport, services};
 use pickbox_base::exit::CliError;
-use pickbox_store::name::RelPath;
-use pickbox_store::pattern::Pattern;
-use pickbox_store::requests::Freshness;
-use pickbox_store::rules::{Rule, RuleSet};
-use pickbox_store::services::{ListedService, ServiceAction, ServiceChange, ServiceRecord};
-use pickbox_store::why::RuleLine;
+use pickbox_types::name::RelPath;
+use pickbox_types::pattern::Pattern;
+use pickbox_types::requests::Freshness;
+use pickbox_types::rules::{Rule, RuleSet};
+use pickbox_types::services::{ListedService, ServiceAction, ServiceChange, ServiceRecord};
+use pickbox_types::why::RuleLine;
 
 use crate::ask::{ask_ok, parse};
 

@@ -9,8 +9,8 @@ use pickbox_admin::{Code, StatusReport};
 use pickbox_base::exit::CliError;
 use pickbox_base::text::output::say;
 use pickbox_base::text::question;
-use pickbox_raft::terminal::shell_word;
-use pickbox_store::name::RelPath;
+use pickbox_support::terminal::shell_word;
+use pickbox_types::name::RelPath;
 
 use crate::ask::{self, ADDRESS_DEFAULT};
 use crate::folders::{Folders, LocalFolder, try_wait};

@@ -6,7 +6,7 @@ use pickbox_admin::StatusReport;
 use pickbox_admin::client::Target;
 use pickbox_admin::node_report::Reached;
 use pickbox_base::exit::CliError;
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use crate::ask::{PATIENCE, with_client};
 

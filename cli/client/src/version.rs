@@ -1,6 +1,6 @@
 //! Compares the version that a daemon reports with a release.
 
-use pickbox_store::agreed::level::Version;
+use pickbox_types::level::Version;
 
 /// Whether a reported version is older than a release. One that cannot be read is not, since no release reports one.
 #[must_use]

@@ -25,8 +25,8 @@ use pickbox_base::settings::options::DaemonOptions;
 use pickbox_base::settings::sandbox_mode::SandboxMode;
 use pickbox_base::text::output;
 use pickbox_base::threads::start_detached;
+use pickbox_fs::NameService;
 use pickbox_raft::names;
-use pickbox_store::folder::NameService;
 
 use self::connection::Pipes;
 use self::groups::GroupQuery;

@@ -16,11 +16,12 @@ use pickbox_base::exit::AnyError;
 use pickbox_base::notify::Notifier;
 use pickbox_base::settings::config::holds_state;
 use pickbox_base::settings::options::{DaemonOptions, StartMode};
-use pickbox_raft::core::ids::{ClusterId, Fingerprint};
+use pickbox_raft::join;
 use pickbox_raft::keys::KeyRing;
 use pickbox_raft::token::Token;
-use pickbox_raft::{clock, join};
+use pickbox_raft_core::ids::{ClusterId, Fingerprint};
 use pickbox_store::engine::ExistingFilesPolicy;
+use pickbox_support::clock;
 
 use crate::joining;
 

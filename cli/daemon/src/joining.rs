@@ -5,14 +5,14 @@ use std::path::Path;
 use pickbox_base::exit::AnyError;
 use pickbox_base::settings::options::{DaemonOptions, StartMode};
 use pickbox_base::settings::secret_file::{self, from_stdin};
-use pickbox_raft::core::ids::ClusterId;
+use pickbox_fs::Folder;
 use pickbox_raft::disk::Disk;
 use pickbox_raft::join::Seed;
 use pickbox_raft::keys::{KeyError, KeyRing};
 use pickbox_raft::token::{Token, TokenKind};
+use pickbox_raft_core::ids::ClusterId;
 use pickbox_store::engine::{Fatal, FolderRule};
-use pickbox_store::folder::Folder;
-use pickbox_store::ignored::OWN;
+use pickbox_types::ignored::OWN;
 use zeroize::Zeroizing;
 
 /// The members that the command line names, and the join token.
@@ -199,8 +199,8 @@ mod tests {
     use std::fs::Permissions;
     use std::os::unix::fs::PermissionsExt as _;
 
-    use pickbox_raft::core::ids::Fingerprint;
     use pickbox_raft::disk::sim::SimDisk;
+    use pickbox_raft_core::ids::Fingerprint;
 
     use super::*;
 

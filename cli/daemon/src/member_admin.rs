@@ -10,16 +10,17 @@ use pickbox_admin::mirrors::MirrorRequest;
 use pickbox_admin::node::AbsentMembers;
 use pickbox_admin::status::{MemberReport, MemberRole};
 use pickbox_admin::{Code, Refusal, Reply, Ticket};
+use pickbox_raft::Handle;
 use pickbox_raft::api::{
     Aim, Change, ChangeRefusal, Command, MemberStatus, Role, Stall, StallCause, Status,
     TransferFailure,
 };
-use pickbox_raft::core::ids::NodeId;
-use pickbox_raft::core::limits::{MEMBERS_MAX, TOKENS_MAX};
-use pickbox_raft::core::members::{Member, MemberRole as RaftRole};
-use pickbox_raft::{Handle, clock};
-use pickbox_store::alarm::Alarm;
-use pickbox_store::problem_kind::ProblemKind;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_raft_core::limits::{MEMBERS_MAX, TOKENS_MAX};
+use pickbox_raft_core::members::{Member, MemberRole as RaftRole};
+use pickbox_support::clock;
+use pickbox_types::alarm::Alarm;
+use pickbox_types::problem_kind::ProblemKind;
 
 use crate::mirror_server::list::MirrorList;
 use crate::status_report::tell;
@@ -427,7 +428,7 @@ Alarm { member: Some(member.name.clone()), ..Alarm::new(ProblemKind::Rejoining, 
 mod tests {
     use pickbox_admin::members::PeerAddress;
     use pickbox_raft::api::{Counters, RoleChange};
-    use pickbox_raft::core::ids::{ClusterId, Incarnation, Index, Term};
+    use pickbox_raft_core::ids::{ClusterId, Incarnation, Index, Term};
 
     use super::*;
 

@@ -7,9 +7,9 @@ use pickbox_admin::{Code, Node, Refusal, Reply, Request, Ticket};
 use pickbox_raft::api::Command;
 use pickbox_store::checksums::Checksums;
 use pickbox_store::engine::CAT_PIECE_BYTES;
-use pickbox_store::engine::ports::{Answer, Freshness, Query, Request as Asked};
-use pickbox_store::name::RelPath;
-use pickbox_store::services::ServiceOrder;
+use pickbox_types::name::RelPath;
+use pickbox_types::requests::{Answer, Freshness, Query, Request as Asked};
+use pickbox_types::services::ServiceOrder;
 
 use crate::member_admin::{MemberOperation, MemberRequest};
 use crate::status_report::{self, tell};

@@ -19,11 +19,11 @@ use pickbox_base::settings::addresses::{self, Availability};
 use pickbox_base::settings::options::{AdminOptions, AdminSocket, DaemonOptions, StartMode};
 use pickbox_base::settings::secret_file;
 use pickbox_base::settings::system_paths::SystemPaths;
+use pickbox_fs::{Accounts, Folder, FolderError};
 use pickbox_raft::Start;
 use pickbox_raft::disk::RealDisk;
 use pickbox_raft::keys::KeyRing;
 use pickbox_store::engine::{FolderRule, StateDir};
-use pickbox_store::folder::{Accounts, Folder, FolderError};
 
 use crate::joining::{self, KnownClusters};
 use crate::kernel::KernelSupport;

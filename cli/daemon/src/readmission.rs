@@ -16,16 +16,16 @@ use std::sync::atomic::AtomicBool;
 use pickbox_base::exit::AnyError;
 use pickbox_base::notify::Notifier;
 use pickbox_base::settings::options::DaemonOptions;
-use pickbox_raft::core::ids::{ClusterId, NodeId};
-use pickbox_raft::core::members::{Member, Members};
+use pickbox_fs::Folder;
 use pickbox_raft::disk::{Disk, DiskError, DiskFile, RealDisk};
 use pickbox_raft::identity::{Identity, IdentityError};
 use pickbox_raft::join::{JoinOptions, Joined, Seed, announce_clone, join};
 use pickbox_raft::keys::KeyRing;
 use pickbox_raft::lost;
 use pickbox_raft::token::Token;
+use pickbox_raft_core::ids::{ClusterId, NodeId};
+use pickbox_raft_core::members::{Member, Members};
 use pickbox_store::engine::{self, StateDir, open_index};
-use pickbox_store::folder::Folder;
 use serde::{Deserialize, Serialize};
 
 use crate::joining::{self, KnownClusters};
@@ -325,8 +325,8 @@ fn seed(member: &Member) -> Option<Seed> {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_raft::core::ids::{Epoch, Fingerprint};
     use pickbox_raft::disk::sim::{Fault, Keep, SimDisk};
+    use pickbox_raft_core::ids::{Epoch, Fingerprint};
 
     use super::*;
 

@@ -11,13 +11,15 @@ use pickbox_base::exit::AnyError;
 use pickbox_base::threads::{Ended, ThreadGroup};
 use pickbox_raft::bulk::{BulkError, BulkHandle};
 use pickbox_raft::disk::RealDisk;
-use pickbox_raft::{Parts, api, clock};
-use pickbox_store::alert_board::BoardChange;
+use pickbox_raft::{Parts, api};
 use pickbox_store::checksums::Checksums;
 use pickbox_store::contents::ContentCommand;
-use pickbox_store::engine::ports::{Freshness, Query, Request, WatchRequest};
+use pickbox_store::engine::ports::WatchRequest;
 use pickbox_store::engine::{Channels, ENGINE_TAG, Engine, Reached, Taken};
 use pickbox_store::syncer;
+use pickbox_support::clock;
+use pickbox_types::alert_board::BoardChange;
+use pickbox_types::requests::{Freshness, Query, Request};
 use pickbox_watch::{Ask, Watch, WatchError};
 
 use crate::member_admin::{MemberRequest, serve_requests};
@@ -96,7 +98,7 @@ pub(super) struct DaemonParts {
     pub(super) store: Store,
     pub(super) watch: Watch,
     pub(super) watch_handle: pickbox_watch::Handle,
-    pub(super) seen: Receiver<pickbox_store::observation::Sighting>,
+    pub(super) seen: Receiver<pickbox_types::observation::Sighting>,
     pub(super) startup_admin: StartupAdmin,
     pub(super) state_loss: StateLoss,
     pub(super) own: KeyAdmin,
@@ -186,7 +188,7 @@ fn log_failure(stop: pickbox_raft::Stop, state_loss: &StateLoss) -> Option<Strin
 }
 
 struct StoreChannels {
-    seen: Receiver<pickbox_store::observation::Sighting>,
+    seen: Receiver<pickbox_types::observation::Sighting>,
     asked: Receiver<Request>,
     stop: Receiver<()>,
     watch: pickbox_watch::Handle,
@@ -257,7 +259,7 @@ fn spawn_store(
     Ok((engine, channels))
 }
 
-fn send_page(bulk: &BulkHandle, to: pickbox_raft::core::ids::NodeId, bytes: &[u8]) -> Reached {
+fn send_page(bulk: &BulkHandle, to: pickbox_raft_core::ids::NodeId, bytes: &[u8]) -> Reached {
     let tagged = [&[ENGINE_TAG], bytes].concat();
     let sent = bulk.send(to, tagged);
     if let Err(error) = sent {

@@ -6,8 +6,8 @@ use std::sync::{Arc, OnceLock};
 
 use pickbox_admin::{Admin, Code, Node, Refusal, Request, Stopper, Ticket};
 use pickbox_base::threads::ThreadGroup;
-use pickbox_store::folder::Folder;
-use pickbox_store::name::RelPath;
+use pickbox_fs::Folder;
+use pickbox_types::name::RelPath;
 
 use crate::accounts::HostGroups;
 use crate::node::DaemonNode;

@@ -13,15 +13,15 @@ use std::time::Duration;
 use pickbox_base::installed::service_place::{Exposure, SERVICES, trusted_users};
 use pickbox_base::private_directory::{keep_private, open_to_others, open_words};
 use pickbox_base::settings::options::DaemonOptions;
+use pickbox_fs::{Dir, FolderError};
 use pickbox_raft::disk::RealDisk;
-use pickbox_raft::terminal::shell_path;
-use pickbox_store::alarm::Alarm;
 use pickbox_store::engine::StateDir;
-use pickbox_store::folder::{Dir, FolderError};
-use pickbox_store::name::Name;
-use pickbox_store::problem_kind::ProblemKind;
-use pickbox_store::services::ServiceOrder;
-use pickbox_store::writers::WriterStatus;
+use pickbox_support::terminal::shell_path;
+use pickbox_types::alarm::Alarm;
+use pickbox_types::name::Name;
+use pickbox_types::problem_kind::ProblemKind;
+use pickbox_types::services::ServiceOrder;
+use pickbox_types::writers::WriterStatus;
 use rustix::process::geteuid;
 
 /// How often the directories are examined.

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use pickbox_base::exit::AnyError;
-use pickbox_raft::core::members::Members;
 use pickbox_raft::disk::RealDisk;
 use pickbox_raft::identity::Identity;
 use pickbox_raft::recover::Survivor;
+use pickbox_raft_core::members::Members;
 use pickbox_store::engine::Fatal;
 
 use crate::readmission::Readmission;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crossbeam_channel::{Receiver, Sender, bounded};
 use pickbox_base::exit::{self, AnyError};
 use pickbox_base::settings::options::DaemonOptions;
+use pickbox_fs::{Accounts, Folder};
 use pickbox_raft::Parts;
 use pickbox_raft::disk::RealDisk;
 use pickbox_store::agreed::level;
@@ -14,7 +15,6 @@ use pickbox_store::contents::history::HistoryStore;
 use pickbox_store::contents::worker::{ContentParts, ContentWorker};
 use pickbox_store::contents::{ContentCommand, staging};
 use pickbox_store::engine::{self, Engine, Fatal, FolderMismatch, StateDir};
-use pickbox_store::folder::{Accounts, Folder};
 
 /// Commands and events between the engine and the content worker.
 const CONTENT_QUEUE_MAX: usize = 1024;
@@ -29,7 +29,7 @@ pub(super) struct Store {
     pub(super) worker: ContentWorker,
     pub(super) contents: Sender<ContentCommand>,
     pub(super) content_events: Receiver<pickbox_store::contents::ContentEvent>,
-    pub(super) peers: Receiver<(pickbox_raft::core::ids::NodeId, Vec<u8>)>,
+    pub(super) peers: Receiver<(pickbox_raft_core::ids::NodeId, Vec<u8>)>,
     pub(super) sync_folder: Folder,
     pub(super) history: Arc<HistoryStore>,
 }

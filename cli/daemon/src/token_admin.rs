@@ -6,14 +6,15 @@ use pickbox_admin::join_tokens::{JoinLine, TokenId as ShownId, TokenReport, Toke
 use pickbox_admin::members::NodeName;
 use pickbox_admin::node::AbsentMembers;
 use pickbox_admin::{Code, Refusal, Reply};
+use pickbox_raft::Handle;
 use pickbox_raft::api::{Change, MemberStatus, Status};
-use pickbox_raft::core::ids::{Fingerprint, TokenId};
-use pickbox_raft::core::limits::TOKENS_MAX;
-use pickbox_raft::core::members::{JoinToken, Member};
 use pickbox_raft::disk::{Disk, RealDisk};
 use pickbox_raft::keys::{KeyError, KeyRing};
 use pickbox_raft::token::Token;
-use pickbox_raft::{Handle, clock};
+use pickbox_raft_core::ids::{Fingerprint, TokenId};
+use pickbox_raft_core::limits::TOKENS_MAX;
+use pickbox_raft_core::members::{JoinToken, Member};
+use pickbox_support::clock;
 
 use crate::member_admin::{CHANGE, await_status, change, name_of, status};
 use crate::token_uses;

@@ -1,7 +1,7 @@
 //! A token with several uses is several one-use keys in the log. Their issuer, times and name tell that they belong
 //! together: a node never gives two tokens the same.
 
-use pickbox_raft::core::members::JoinToken;
+use pickbox_raft_core::members::JoinToken;
 
 /// Whether two keys are uses of one token.
 pub(super) fn are_of_one_token(one: &JoinToken, other: &JoinToken) -> bool {
@@ -32,7 +32,7 @@ pub(super) fn tokens(listed: &[JoinToken]) -> Vec<(&JoinToken, u8)> {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_raft::core::ids::NodeId;
+    use pickbox_raft_core::ids::NodeId;
 
     use super::*;
 

@@ -4,7 +4,7 @@
 use crossbeam_channel::{Receiver, Sender, bounded};
 use pickbox_raft::Handle;
 use pickbox_raft::api::Command;
-use pickbox_store::engine::ports::{Freshness, Query, Request};
+use pickbox_types::requests::{Freshness, Query, Request};
 
 /// Looks without an answer after which the log names the thread that hangs.
 const LOOKS_MAX: u32 = 2;

@@ -12,10 +12,10 @@ use pickbox_base::exit::CliError;
 use pickbox_base::text::output::say;
 use pickbox_checkout::AccountNumbers;
 use pickbox_client::ask::with_client;
-use pickbox_raft::clock;
-use pickbox_store::files::Index;
-use pickbox_store::hook_status::{HookState, HookStep};
-use pickbox_store::name::RelPath;
+use pickbox_raft_core::ids::Index;
+use pickbox_support::clock;
+use pickbox_types::hook_status::{HookState, HookStep};
+use pickbox_types::name::RelPath;
 
 use crate::backlog::HookBatch;
 use crate::journal::{HookJournal, RunRecord, StepFailure};

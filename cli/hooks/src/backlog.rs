@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use pickbox_store::name::RelPath;
+use pickbox_types::name::RelPath;
 
 use crate::changed_paths::ChangedPaths;
 use crate::hook::{HookJob, backoff};
@@ -278,7 +278,7 @@ impl Backlog {
 mod tests {
     use std::collections::BTreeSet;
 
-    use pickbox_raft::clock;
+    use pickbox_support::clock;
     use proptest::prelude::*;
 
     use super::*;

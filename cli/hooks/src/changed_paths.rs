@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_store::name::RelPath;
+use pickbox_types::name::RelPath;
 
 /// A longer list is replaced by the hook's own path.
 const PATHS_MAX: usize = 200_000;

@@ -9,7 +9,7 @@ use pickbox_admin::path_text;
 use pickbox_base::exit::CliError;
 use pickbox_base::text::duration;
 use pickbox_client::{keeping_links, physical};
-use pickbox_store::name::RelPath;
+use pickbox_types::name::RelPath;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::hook::HookJob;

@@ -9,11 +9,11 @@ use pickbox_base::exit::CliError;
 use pickbox_base::text::output::say;
 use pickbox_client::ask::fetch_status;
 use pickbox_client::failed;
-use pickbox_raft::clock;
-use pickbox_store::files::Index;
-use pickbox_store::name::RelPath;
-use pickbox_store::past::ChangeQuery;
-use pickbox_store::record::Body;
+use pickbox_raft_core::ids::Index;
+use pickbox_support::clock;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::ChangeQuery;
+use pickbox_types::record::Body;
 
 use crate::backlog::{Backlog, LogPlace};
 use crate::hook::Hook;

@@ -9,7 +9,7 @@ use pickbox_base::installed::installed_mirrors;
 use pickbox_base::installed::nodes::InstalledNode;
 use pickbox_client::{folder_around, physical};
 use pickbox_raft::credentials::{Uid, is_self_or_root};
-use pickbox_raft::terminal::shell_path;
+use pickbox_support::terminal::shell_path;
 
 /// The folder of a hook, and those that are set up on this host.
 pub fn replicated_folders(own: Option<&Path>, installed: &[InstalledNode]) -> Vec<PathBuf> {

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use pickbox_admin::client::Target;
 use pickbox_base::exit::CliError;
-use pickbox_store::content_id::ContentId;
-use pickbox_store::name::RelPath;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::RelPath;
 
 const QUIET_TIME: Duration = Duration::from_secs(1);
 /// An election or the restart of a daemon is over sooner, and needs nobody's attention.

@@ -3,7 +3,7 @@
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use crate::backlog::{Backlog, HookBatch};
 use crate::hook::HookJob;

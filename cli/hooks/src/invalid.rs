@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use pickbox_admin::client::Target;
 use pickbox_base::text::output::say;
-use pickbox_raft::clock;
-use pickbox_store::hook_status::{HookStatus, REPORT_EVERY_MS, is_hook_name};
+use pickbox_support::clock;
+use pickbox_types::hook_status::{HookStatus, REPORT_EVERY_MS, is_hook_name};
 
 use crate::hook::{Hook, short_hash};
 use crate::recipients::{candidates, is_same_daemon, owners};

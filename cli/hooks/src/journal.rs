@@ -8,8 +8,8 @@ use pickbox_base::exit::CliError;
 use pickbox_base::text::output::say;
 use pickbox_client::ask::fetch_status;
 use pickbox_client::hook_reports;
-use pickbox_raft::clock;
-use pickbox_store::hook_status::{
+use pickbox_support::clock;
+use pickbox_types::hook_status::{
     BROKEN_LINK, FAILURE_BYTES_MAX, HookFailure, HookState, HookStatus, HookStep, HookTrigger,
 };
 

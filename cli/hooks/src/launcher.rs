@@ -13,8 +13,8 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, bounded};
 use pickbox_base::text::output::pass_on;
 use pickbox_base::threads::start_detached;
-use pickbox_raft::clock;
 use pickbox_supervisor::{CommandGroup, HeldLock};
+use pickbox_support::clock;
 use rustix::fs::{MemfdFlags, memfd_create};
 
 use crate::hook::{Hook, HookHost};

@@ -15,9 +15,9 @@ use std::path::{Path, PathBuf};
 use pickbox_base::exit::CliError;
 use pickbox_base::files::{self, Directory, PRIVATE_DIRECTORY, PUBLIC_DIRECTORY};
 use pickbox_checkout::HostUser;
-use pickbox_raft::terminal::shell_path;
-use pickbox_store::folder::{Folder, FolderError};
-use pickbox_store::name::Name;
+use pickbox_fs::{Folder, FolderError};
+use pickbox_support::terminal::shell_path;
+use pickbox_types::name::Name;
 use rustix::process::geteuid;
 
 /// The name of the next link, among the copies.

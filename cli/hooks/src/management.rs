@@ -12,9 +12,9 @@ use pickbox_base::installed::undone::undone_folders;
 use pickbox_base::text::output::say;
 use pickbox_client::ask::fetch_status;
 use pickbox_client::hook_reports;
-use pickbox_raft::clock;
-use pickbox_raft::terminal::{shell_path, shell_word};
-use pickbox_store::hook_status::HOOKS_MAX;
+use pickbox_support::clock;
+use pickbox_support::terminal::{shell_path, shell_word};
+use pickbox_types::hook_status::HOOKS_MAX;
 
 use crate::definition::{HookDefinition, path_word};
 use crate::hook::Hook;

@@ -7,8 +7,8 @@ use pickbox_base::exit::{CliError, Exit};
 use pickbox_base::installed::installed_nodes;
 use pickbox_client::ask::{self, fetch_status};
 use pickbox_client::{daemon_of, physical, running_daemons};
-use pickbox_raft::terminal::shell_path;
-use pickbox_store::hook_status::HookStatus;
+use pickbox_support::terminal::shell_path;
+use pickbox_types::hook_status::HookStatus;
 
 use crate::definition::salvage;
 use crate::guards::check_writers;

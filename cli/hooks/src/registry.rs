@@ -13,8 +13,8 @@ use pickbox_base::installed::nodes::InstalledNode;
 use pickbox_base::installed::undone::undone_folders;
 use pickbox_base::installed::{installed_mirrors, installed_nodes};
 use pickbox_client::{ask, physical};
-use pickbox_raft::terminal::shell_path;
-use pickbox_store::hook_status::{HOOK_NAME_BYTES_MAX, is_hook_name};
+use pickbox_support::terminal::shell_path;
+use pickbox_types::hook_status::{HOOK_NAME_BYTES_MAX, is_hook_name};
 
 use crate::definition::HookDefinition;
 use crate::guards::{check_link, check_writers, refuse_within, replicated_folders};

@@ -9,7 +9,7 @@ use pickbox_admin::client::Target;
 use pickbox_base::exit::{CliError, Exit};
 use pickbox_base::files::{self, PRIVATE_FILE};
 use pickbox_client::{ask, hook_reports};
-use pickbox_raft::terminal::shell_path;
+use pickbox_support::terminal::shell_path;
 use serde::{Deserialize, Serialize};
 
 use crate::guards::check_writers;

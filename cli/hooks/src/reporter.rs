@@ -9,7 +9,7 @@ use pickbox_admin::client::Target;
 use pickbox_base::exit::Exit;
 use pickbox_base::threads::ThreadGroup;
 use pickbox_client::hook_reports;
-use pickbox_store::hook_status::{HookStatus, REPORT_EVERY_MS};
+use pickbox_types::hook_status::{HookStatus, REPORT_EVERY_MS};
 
 /// The pause before a report is repeated for a daemon that was not running.
 const RETRY: Duration = Duration::from_millis(500);

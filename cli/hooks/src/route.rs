@@ -8,8 +8,8 @@ use pickbox_admin::files::client::{Client, FileError};
 use pickbox_admin::node::Freshness;
 use pickbox_admin::{Code, path_text};
 use pickbox_client::keeping_links;
-use pickbox_store::links::{StrayLink, follow};
-use pickbox_store::name::RelPath;
+use pickbox_types::links::{StrayLink, follow};
+use pickbox_types::name::RelPath;
 
 /// One way. It holds until something at one of its [`Self::places`] or above them changes.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,8 +12,8 @@ use pickbox_base::installed::undone::undone_folders;
 use pickbox_base::signals::stop_signals;
 use pickbox_base::text::output::say;
 use pickbox_base::threads::ThreadGroup;
-use pickbox_raft::clock;
-use pickbox_raft::terminal::shell_path;
+use pickbox_support::clock;
+use pickbox_support::terminal::shell_path;
 
 use crate::definition::HookDefinition;
 use crate::hook::Hook;

@@ -10,8 +10,8 @@ use pickbox_admin::files::client::{ChangeWalk, NoPast};
 use pickbox_admin::node::Freshness;
 use pickbox_base::exit::CliError;
 use pickbox_client::Session;
-use pickbox_store::files::Index;
-use pickbox_store::past::{ChangeOrder, ChangeQuery};
+use pickbox_raft_core::ids::Index;
+use pickbox_types::past::{ChangeOrder, ChangeQuery};
 
 use crate::hook::Hook;
 use crate::route::Route;

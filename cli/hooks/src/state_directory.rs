@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use pickbox_base::files::{self, Directory, PRIVATE_DIRECTORY, PRIVATE_FILE, Replacement};
 use pickbox_checkout::AccountNumbers;
-use pickbox_store::hook_status::{HookFailure, HookStep};
+use pickbox_types::hook_status::{HookFailure, HookStep};
 use serde::{Deserialize, Serialize};
 
 use crate::alerts::{Reported, StatusSummary};

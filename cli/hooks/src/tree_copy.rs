@@ -17,14 +17,13 @@ use pickbox_checkout::{
 };
 use pickbox_client::local_copy::LocalCopies;
 use pickbox_client::{NodeClient, Session, failed};
-use pickbox_raft::core::ids::ClusterId;
+use pickbox_fs::{Accounts, File};
+use pickbox_raft_core::ids::{ClusterId, Index};
 use pickbox_restore::ChangeReader;
 use pickbox_restore::part::Part;
-use pickbox_store::files::Index;
-use pickbox_store::folder::{Accounts, File};
-use pickbox_store::name::RelPath;
-use pickbox_store::past::{At, ChangeQuery, ChangeScope, Depth};
-use pickbox_store::record::{Attributes, Body};
+use pickbox_types::name::RelPath;
+use pickbox_types::past::{At, ChangeQuery, ChangeScope, Depth};
+use pickbox_types::record::{Attributes, Body};
 
 use crate::hook::Hook;
 use crate::live_link::{LiveLink, TreeName};

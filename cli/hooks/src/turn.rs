@@ -8,9 +8,9 @@ use std::time::Duration;
 use pickbox_admin::StatusReport;
 use pickbox_base::exit::CliError;
 use pickbox_client::ask::fetch_status;
-use pickbox_store::files::Index;
-use pickbox_store::hook_status::HookStep;
+use pickbox_raft_core::ids::Index;
 use pickbox_supervisor::{HeldLock, LockName};
+use pickbox_types::hook_status::HookStep;
 
 use crate::hook::Hook;
 
@@ -55,7 +55,7 @@ impl<'a> HookTurn<'a> {
 
     /// Takes up the turn of an earlier runner, or confirms the own one, which may have expired meanwhile.
     pub(super) fn confirm(&mut self) -> Result<(), CliError> {
-        let fresh_until = pickbox_raft::clock::now() + TTL / 3;
+        let fresh_until = pickbox_support::clock::now() + TTL / 3;
         if let Some(stale) = self.held.take_if(|held| held.safe_until() < fresh_until) {
             self.inherited = Some(stale.token().get());
             stale.keep();

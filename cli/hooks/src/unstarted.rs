@@ -15,8 +15,8 @@ use pickbox_admin::node_report::NodeReport;
 use pickbox_base::installed::undone::undone_folders;
 use pickbox_client::ask::with_client;
 use pickbox_client::hook_reports;
-use pickbox_raft::clock;
-use pickbox_store::hook_status::{HookState, HookStatus, SILENT_MS, is_hook_name};
+use pickbox_support::clock;
+use pickbox_types::hook_status::{HookState, HookStatus, SILENT_MS, is_hook_name};
 
 use crate::journal::first_status;
 use crate::recipients::owners;

@@ -10,12 +10,12 @@ use pickbox_base::text::subject;
 use pickbox_base::threads::start_detached;
 use pickbox_checkout::AccountNumbers;
 use pickbox_client::ask::with_client;
-use pickbox_raft::clock;
-use pickbox_store::files::Index;
-use pickbox_store::folder::Accounts;
-use pickbox_store::hook_status::{BROKEN_LINK, HookState, HookStep};
-use pickbox_store::name::RelPath;
-use pickbox_store::owner::AccountMapping;
+use pickbox_fs::Accounts;
+use pickbox_raft_core::ids::Index;
+use pickbox_support::clock;
+use pickbox_types::hook_status::{BROKEN_LINK, HookState, HookStep};
+use pickbox_types::name::RelPath;
+use pickbox_types::owner::AccountMapping;
 
 use crate::alerts;
 use crate::attempt::{HookAttempt, Setback};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use pickbox_store::hook_status::{HOOKS_MAX, HookState, HookStatus, SILENT_MS};
+use pickbox_types::hook_status::{HOOKS_MAX, HookState, HookStatus, SILENT_MS};
 
 use crate::state::{load_hooks, store_hooks};
 
@@ -70,7 +70,7 @@ impl HookList {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_raft::clock;
+    use pickbox_support::clock;
 
     use super::*;
 

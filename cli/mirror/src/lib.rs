@@ -28,7 +28,7 @@ use pickbox_base::signals::stop_signals;
 use pickbox_base::threads::start_detached;
 use pickbox_checkout::OtherFiles;
 use pickbox_raft::token::TokenKind;
-use pickbox_store::owner::AccountMapping;
+use pickbox_types::owner::AccountMapping;
 
 use self::follow::{Lifetime, MirrorLoop};
 use self::local::MirrorSocket;

@@ -6,9 +6,9 @@ use pickbox_base::exit::CliError;
 use pickbox_base::settings::options::default_state_dir;
 use pickbox_client::folder_around;
 use pickbox_client::preview::Preview;
-use pickbox_raft::terminal::shell_path;
 use pickbox_raft::token::Token;
-use pickbox_store::name::RelPath;
+use pickbox_support::terminal::shell_path;
+use pickbox_types::name::RelPath;
 
 use crate::state::{self, KnownCluster};
 

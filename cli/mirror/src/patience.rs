@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use pickbox_admin::mirror::TopState;
-use pickbox_store::name::RelPath;
+use pickbox_types::name::RelPath;
 
 /// A tree with a gap waits for so long, in case the next change fills it.
 const SUCCESSOR_WAIT: Duration = Duration::from_millis(900);
@@ -91,7 +91,7 @@ impl Absence {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_raft::clock;
+    use pickbox_support::clock;
 
     use super::*;
 

@@ -7,11 +7,11 @@ use std::time::Instant;
 
 use pickbox_admin::{Code, Refusal, Ticket};
 use pickbox_checkout::{ReplacedFiles, TreePosition};
-use pickbox_raft::clock;
-use pickbox_store::files::Index;
-use pickbox_store::hook_status::HookStatus;
-use pickbox_store::name::RelPath;
-use pickbox_store::record::{Attributes, Body};
+use pickbox_raft_core::ids::Index;
+use pickbox_support::clock;
+use pickbox_types::hook_status::HookStatus;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::{Attributes, Body};
 
 use crate::hook_list::HookList;
 use crate::local::{ParkedRequest, PlacedTree};

@@ -8,12 +8,11 @@ use std::path::{Path, PathBuf};
 use pickbox_base::exit::CliError;
 use pickbox_base::private_directory::open_work_dir;
 use pickbox_checkout::{CopyFailure, HostRights, HostUser, KeptDirectory, OtherFiles};
-use pickbox_raft::terminal::shell_path;
-use pickbox_store::folder::processes;
-use pickbox_store::folder::{Accounts, Folder, Whereabouts};
-use pickbox_store::lease::ignore_sigio;
-use pickbox_store::name::Name;
-use pickbox_store::owner::AccountMapping;
+use pickbox_fs::lease::ignore_sigio;
+use pickbox_fs::{Accounts, Folder, Whereabouts, processes};
+use pickbox_support::terminal::shell_path;
+use pickbox_types::name::Name;
+use pickbox_types::owner::AccountMapping;
 
 use crate::failure::MirrorFailure;
 use crate::state::{open_directory, reopen_directory};
@@ -39,7 +38,7 @@ impl MirrorSite {
         let folder = (reopen_directory(&path).map_err(cannot(&path))?, path.clone());
         let state = (open_directory(&state_path).map_err(cannot(&state_path))?, state_path.clone());
         let directory = KeptDirectory::open(folder, state, rights(mapping), other_files)
-            .map(|it| it.with_spares(pickbox_store::interim::PATCHED_BYTES_MIN))
+            .map(|it| it.with_spares(pickbox_types::interim::PATCHED_BYTES_MIN))
             .map_err(|failure| cannot(&state_path)(std::io::Error::other(failure.to_string())))?;
         Ok(Self { path, state_path, work_path: None, directory })
     }

@@ -10,11 +10,11 @@ use pickbox_admin::mirror::Hello;
 use pickbox_base::exit::CliError;
 use pickbox_base::files::{self, PRIVATE_FILE};
 use pickbox_base::settings::secret_file::{self, from_stdin};
+use pickbox_fs::Folder;
 use pickbox_raft::guest::GuestKey;
-use pickbox_raft::terminal::shell_path;
 use pickbox_raft::token::Token;
-use pickbox_store::folder::Folder;
-use pickbox_store::hook_status::HookStatus;
+use pickbox_support::terminal::shell_path;
+use pickbox_types::hook_status::HookStatus;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 

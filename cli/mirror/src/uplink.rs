@@ -9,16 +9,16 @@ use pickbox_admin::mirror::{
 };
 use pickbox_base::exit::CliError;
 use pickbox_checkout::{CopyFailure, Feed, ListedPart, Supplier, TreePosition, WantedEntry};
-use pickbox_raft::core::ids::Fingerprint;
 use pickbox_raft::guest::{DialError, GuestKey, GuestStream, dial};
+use pickbox_raft::names;
 use pickbox_raft::token::Token;
-use pickbox_raft::{clock, names};
-use pickbox_store::files::Index;
-use pickbox_store::mirrors::MirrorReport;
-use pickbox_store::name::RelPath;
-use pickbox_store::owner::AccountMapping;
-use pickbox_store::past::Depth;
-use pickbox_store::record::Body;
+use pickbox_raft_core::ids::{Fingerprint, Index};
+use pickbox_support::clock;
+use pickbox_types::mirrors::MirrorReport;
+use pickbox_types::name::RelPath;
+use pickbox_types::owner::AccountMapping;
+use pickbox_types::past::Depth;
+use pickbox_types::record::Body;
 
 use crate::failure::MirrorFailure;
 use crate::state::{KnownCluster, MirrorStateDirectory};

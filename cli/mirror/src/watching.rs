@@ -7,11 +7,11 @@ use crossbeam_channel::bounded;
 use pickbox_base::exit::AnyError;
 use pickbox_base::threads::ThreadGroup;
 use pickbox_checkout::Suspects;
-use pickbox_raft::clock;
-use pickbox_store::folder::Folder;
-use pickbox_store::name::RelPath;
-use pickbox_store::observation::Sighting;
-use pickbox_store::past::Depth;
+use pickbox_fs::Folder;
+use pickbox_support::clock;
+use pickbox_types::name::RelPath;
+use pickbox_types::observation::Sighting;
+use pickbox_types::past::Depth;
 use pickbox_watch::{Ask, Handle, Watch, WatchOptions};
 
 /// Sightings that may wait to be turned into marks.

@@ -113,7 +113,7 @@ fn from_stdin() -> Result<Vec<u8>, CliError> {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_raft::core::ids::{ClusterId, Fingerprint};
+    use pickbox_raft_core::ids::{ClusterId, Fingerprint};
     use proptest::prelude::*;
 
     use super::*;

@@ -4,7 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_types::files::{Index, Step};
+use pickbox_raft_core::ids::Index;
+use pickbox_types::files::Step;
 use pickbox_types::name::RelPath;
 use pickbox_types::record::Body;
 use pickbox_types::time::Time;

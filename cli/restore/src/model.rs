@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
-use pickbox_types::files::{Index, Source, Step};
+use pickbox_types::files::{Source, Step};
 use pickbox_types::name::RelPath;
 use pickbox_types::record::{Attributes, Body, FileId};
 use pickbox_types::restoring::{FileData, StateHash};

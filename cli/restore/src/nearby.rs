@@ -3,7 +3,7 @@
 //! Asking the nodes for a content that is gone takes half a second, and a busy database has hundreds of those in a row.
 //! But the rule by which the history gives them up is known, so they are skipped without asking.
 
-use pickbox_types::files::Index;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::interim::{PATCHED_BYTES_MIN, TIMES_MAX, is_interim};
 use pickbox_types::name::RelPath;
 use pickbox_types::past::{ChangeScope, PastChange};

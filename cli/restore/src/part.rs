@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_types::files::Index;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::name::{NAME_BYTES_MAX, PATH_BYTES_MAX, RelPath};
 use pickbox_types::past::{
     ChangeNote, ChangeQuery, ChangeScope, Depth, PastChange, PastEntry, TreePage, TreeQuery,

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_types::files::Index;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::files::{Source, Step};
 use pickbox_types::name::RelPath;
 use pickbox_types::restoring::StateHash;

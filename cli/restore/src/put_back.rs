@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_types::files::Index;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::name::RelPath;
 use pickbox_types::past::{ChangeNote, PastChange, PastEntry};
 use pickbox_types::record::Body;

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_types::files::Index;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::name::{DEPTH_MAX, Name, RelPath};
 
 use crate::ledger::{Known, Ledger, Wish};

@@ -1,7 +1,7 @@
 //! Works out the space that a plan needs, before anything is changed.
 
+use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::INLINE_BYTES_MAX;
-use pickbox_types::files::Index;
 use pickbox_types::history_status::HistoryStatus;
 use pickbox_types::record::Body;
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use pickbox_types::files::Index;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::name::RelPath;
 use pickbox_types::past::{
     Availability, ChangeNote, ChangeQuery, ChangeScope, Depth, NotedPage, PastChange, PastEntry,

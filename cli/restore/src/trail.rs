@@ -1,6 +1,6 @@
 //! The changes of a path in the exact past, also those that it had under its former names.
 
-use pickbox_types::files::Index;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::name::RelPath;
 use pickbox_types::past::{ChangeOrder, ChangeQuery, ChangeScope, PastChange, PastEntry};
 

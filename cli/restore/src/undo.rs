@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_types::files::Index;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::past::{ChangeNote, ChangeQuery, ChangeScope, PastChange};
 use pickbox_types::record::FileId;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_types::files::{Index, Step};
+use pickbox_raft_core::ids::Index;
+use pickbox_types::files::Step;
 use pickbox_types::name::RelPath;
 use pickbox_types::past::{ChangeOrder, ChangeQuery, ChangeScope};
 use pickbox_types::restoring::JobMark;

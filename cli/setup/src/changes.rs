@@ -5,8 +5,8 @@ use pickbox_base::exit::CliError;
 use pickbox_base::installed::instance::{Instance, STATE_DIR};
 use pickbox_base::installed::nodes::InstalledNode;
 use pickbox_base::settings::options::{DASHBOARD_PORT, OptionalPort, PortOrigin};
-use pickbox_raft::terminal::shell_path;
-use pickbox_store::owner::AccountMapping;
+use pickbox_support::terminal::shell_path;
+use pickbox_types::owner::AccountMapping;
 
 use crate::host_state::{ExistingNode, HostState};
 use crate::plan::{self, Plan, PlanKind};

@@ -8,7 +8,7 @@ use pickbox_base::installed::instance::Instance;
 use pickbox_base::installed::nodes::InstalledNode;
 use pickbox_base::settings::options::{DaemonOptions, default_state_dir};
 use pickbox_base::settings::system_paths::SystemPaths;
-use pickbox_raft::terminal::{escaped, shell_path};
+use pickbox_support::terminal::{escaped, shell_path};
 
 use crate::host::Host;
 use crate::host_state::{self, ExistingNode};

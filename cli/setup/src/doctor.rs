@@ -21,7 +21,7 @@ use pickbox_base::installed;
 use pickbox_base::text::output::{Palette, say, show, show_json};
 use pickbox_client::ask::{self, is_on_this_host};
 use pickbox_client::rules;
-use pickbox_raft::terminal::{escaped, shell_path, shell_word};
+use pickbox_support::terminal::{escaped, shell_path, shell_word};
 use serde::Serialize;
 
 use self::checked_node::CheckedNode;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use pickbox_base::text::output::{harmless, say};
 use pickbox_client::preview::{Difference, Preview};
-use pickbox_store::name::RelPath;
+use pickbox_types::name::RelPath;
 use serde::Serialize;
 
 use crate::SetupArguments;

@@ -5,7 +5,7 @@ use pickbox_base::exit::CliError;
 use pickbox_base::installed::instance::Instance;
 use pickbox_base::installed::nodes;
 use pickbox_base::settings::options::AdminOptions;
-use pickbox_raft::terminal::shell_word;
+use pickbox_support::terminal::shell_word;
 
 use crate::host::Host;
 use crate::plan::{Plan, PlanKind};

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use pickbox_base::exit::CliError;
 use pickbox_base::files::{self, Directory, Inode, PRIVATE_FILE, PUBLIC_DIRECTORY, Replacement};
 use pickbox_mirror::is_of_mirror;
-use pickbox_raft::core::ids::ClusterId;
+use pickbox_raft_core::ids::ClusterId;
 use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 
 /// How many files are checked for their owners. The rest is assumed to have the same ones.

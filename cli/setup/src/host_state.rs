@@ -10,7 +10,7 @@ use pickbox_base::settings::config::{Configuration, SETTINGS_DIR};
 use pickbox_base::settings::options::{DaemonOptions, default_state_dir};
 use pickbox_base::settings::system_paths::SystemPaths;
 use pickbox_daemon::joining;
-use pickbox_raft::core::ids::ClusterId;
+use pickbox_raft_core::ids::ClusterId;
 
 use crate::addresses::{self, Address};
 use crate::host::{Account, Folder, Host, IDENTITY};
@@ -99,8 +99,7 @@ impl HostState {
 
 /// The cluster whose node used this folder last, by the mark on it.
 fn cluster_of_folder(host: &Host<'_>, folder: &Path) -> Option<ClusterId> {
-    let mark =
-        joining::mark_of(&pickbox_store::folder::Folder::open(&host.at(folder)).ok()?).ok()??;
+    let mark = joining::mark_of(&pickbox_fs::Folder::open(&host.at(folder)).ok()?).ok()??;
     joining::cluster_of_mark(&mark)
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use pickbox_base::text::output::say;
 use pickbox_hooks::readers::HookCopy;
 use pickbox_hooks::registry::HookRegistry;
-use pickbox_raft::terminal::shell_word;
+use pickbox_support::terminal::shell_word;
 use serde::Serialize;
 
 /// The hooks that stop running, and the copies that they leave.

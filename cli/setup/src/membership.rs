@@ -7,7 +7,7 @@ use pickbox_admin::status::MemberRole;
 use pickbox_base::installed::mark::adviser_of;
 use pickbox_base::settings::options::DaemonOptions;
 use pickbox_client::ask::fetch_status;
-use pickbox_raft::terminal::shell_path;
+use pickbox_support::terminal::shell_path;
 
 use crate::host_state::ExistingNode;
 

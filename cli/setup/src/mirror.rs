@@ -13,9 +13,9 @@ use pickbox_base::settings::system_paths::SystemPaths;
 use pickbox_base::text::output::{say, show_json, show_text};
 use pickbox_client::preview::Preview;
 use pickbox_mirror::{FOLLOWING, enrolled_name, is_of_mirror, mirror_adviser};
-use pickbox_raft::clock;
-use pickbox_raft::terminal::shell_path;
 use pickbox_raft::token::Token;
+use pickbox_support::clock;
+use pickbox_support::terminal::shell_path;
 use serde::Serialize;
 
 use crate::existing_files::ExistingFiles;

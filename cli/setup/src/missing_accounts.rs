@@ -2,7 +2,7 @@
 
 use pickbox_base::exit::CliError;
 use pickbox_base::installed::instance::Instance;
-use pickbox_store::owner::MissingAccount;
+use pickbox_types::owner::MissingAccount;
 
 use crate::groups::settings_text;
 use crate::host::Host;

@@ -8,8 +8,8 @@
 use std::path::{Path, PathBuf};
 
 use pickbox_base::settings::system_paths::SystemPaths;
-use pickbox_raft::terminal::shell_path;
-use pickbox_store::ignored::OWN;
+use pickbox_support::terminal::shell_path;
+use pickbox_types::ignored::OWN;
 
 use crate::unit;
 

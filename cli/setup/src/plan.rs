@@ -8,8 +8,8 @@ use pickbox_admin::mirror::ClusterOwners;
 use pickbox_base::exit::CliError;
 use pickbox_base::settings::addresses::{parse_ip, parse_name};
 use pickbox_base::settings::options::{ADMIN_PORT_ABOVE, DaemonOptions, default_state_dir};
-use pickbox_raft::terminal::shell_path;
-use pickbox_store::owner::AccountMapping;
+use pickbox_support::terminal::shell_path;
+use pickbox_types::owner::AccountMapping;
 
 use crate::host_state::{ExistingNode, HostState};
 use crate::ports::{self, PortOwners};

@@ -12,8 +12,8 @@ use pickbox_base::settings::options::DaemonOptions;
 use pickbox_base::text::output::{harmless, show, show_json};
 use pickbox_client::ask::{self, ADDRESS_DEFAULT, Output};
 use pickbox_client::rules;
-use pickbox_raft::terminal::{shell_path, shell_word};
-use pickbox_store::owner::AccountMapping;
+use pickbox_support::terminal::{shell_path, shell_word};
+use pickbox_types::owner::AccountMapping;
 use serde::Serialize;
 
 use crate::existing_files::ExistingFiles;

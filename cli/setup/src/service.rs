@@ -7,7 +7,7 @@ use pickbox_admin::mirror::ClusterOwners;
 use pickbox_base::exit::CliError;
 use pickbox_base::installed::instance::Instance;
 use pickbox_base::installed::nodes::InstalledNode;
-use pickbox_store::ignored::OWN;
+use pickbox_types::ignored::OWN;
 
 use crate::host::Host;
 use crate::host_state::{self, ExistingNode};

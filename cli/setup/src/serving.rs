@@ -9,7 +9,7 @@ use pickbox_base::installed::nodes::admin;
 use pickbox_base::settings::options::DaemonOptions;
 use pickbox_base::text::output::say;
 use pickbox_client::ask;
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use crate::host::Host;
 use crate::host_state;

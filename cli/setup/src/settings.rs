@@ -6,7 +6,7 @@ use pickbox_base::exit::CliError;
 use pickbox_base::installed::instance::Instance;
 use pickbox_base::settings::config::Configuration;
 use pickbox_base::settings::options::DaemonOptions;
-use pickbox_store::owner::AccountMapping;
+use pickbox_types::owner::AccountMapping;
 use toml::Value;
 
 /// The first words of a settings file that this command wrote, in every version.

@@ -5,8 +5,8 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 
-use pickbox_raft::core::ids::{ClusterId, Fingerprint};
 use pickbox_raft::token::Token;
+use pickbox_raft_core::ids::{ClusterId, Fingerprint};
 
 use super::*;
 use crate::steps::carry_out;

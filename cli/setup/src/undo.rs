@@ -9,7 +9,7 @@ use pickbox_base::installed::mirrors::InstalledMirror;
 use pickbox_base::installed::{nodes, undone};
 use pickbox_base::settings::options::DaemonOptions;
 use pickbox_base::text::output::say;
-use pickbox_raft::terminal::shell_path;
+use pickbox_support::terminal::shell_path;
 
 use crate::host::Host;
 use crate::host_state::{self, ExistingNode};

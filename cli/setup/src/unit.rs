@@ -8,7 +8,7 @@ use pickbox_base::installed::instance::{Instance, STATE_DIR};
 use pickbox_base::settings::options::DaemonOptions;
 use pickbox_base::settings::system_paths::SystemPaths;
 use pickbox_base::systemd::UnitProperties;
-use pickbox_raft::terminal::shell_path;
+use pickbox_support::terminal::shell_path;
 
 use crate::host::Host;
 use crate::steps::ServiceUser;

@@ -2,7 +2,7 @@
 
 use pickbox_base::exit::CliError;
 use pickbox_base::text::suggest;
-use pickbox_raft::terminal::shell_word;
+use pickbox_support::terminal::shell_word;
 
 use crate::command_line::description::{Command, Flag, Operand, subcommands};
 use crate::command_line::help;

@@ -6,7 +6,7 @@ use pickbox_base::exit::{CliError, Exit};
 use pickbox_base::text::output::{show_json, show_text};
 use pickbox_client::services::change_service;
 use pickbox_client::{LocatedService, SharedFlags, find_service};
-use pickbox_store::services::{HostTrouble, LostAction, ServiceAction};
+use pickbox_types::services::{HostTrouble, LostAction, ServiceAction};
 
 use crate::shared::holds::pins::ServicePin;
 use crate::shared::holds::{choose, decide};

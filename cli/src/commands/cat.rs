@@ -8,8 +8,8 @@ use pickbox_base::exit::{CliError, Exit};
 use pickbox_base::text::output::show;
 use pickbox_client::ask::{Output, freshness, parse, read_prefix};
 use pickbox_client::{Access, Session, SharedFlags, mounted_file};
-use pickbox_store::contents::hasher::Hasher;
-use pickbox_store::files::Index;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::hasher::Hasher;
 
 use crate::shared::history::pieces::{VersionPiece, ask_patiently};
 

@@ -101,8 +101,9 @@ fn weight(side: &SideReport) -> String {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_types::name::RelPath;
+
     use super::*;
-    use pickbox_store::name::RelPath;
 
     fn a_conflict(copy: Option<&str>, differs: bool) -> ConflictReport {
         let side = |index, node: &str| SideReport {

@@ -8,9 +8,9 @@ use pickbox_base::text::output::{harmless, show_json, show_text};
 use pickbox_client::ask::{Output, ask_ok};
 use pickbox_client::services::fetch_rules;
 use pickbox_client::{Session, SharedFlags};
-use pickbox_raft::terminal::shell_word;
-use pickbox_store::pattern::Pattern;
-use pickbox_store::rules::{Assignment, Following, Rule, ServiceDefaults};
+use pickbox_support::terminal::shell_word;
+use pickbox_types::pattern::Pattern;
+use pickbox_types::rules::{Assignment, Following, Rule, ServiceDefaults};
 use serde::Serialize;
 
 use crate::shared::holds::{all_paths, path_lines};

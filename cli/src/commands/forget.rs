@@ -12,11 +12,11 @@ use pickbox_base::text::duration::seconds;
 use pickbox_base::text::output::{harmless, say, show_json, show_text};
 use pickbox_client::ask::{Output, ask_ok, fetch_status, parse, path_argument};
 use pickbox_client::{Access, Session, SharedFlags, StatusPoll, service_or_path};
-use pickbox_raft::clock;
-use pickbox_store::forget::{ForgetReport, NamedFiles};
-use pickbox_store::hook_status::HookStatus;
-use pickbox_store::mirror_status::MirrorStatus;
-use pickbox_store::name::{Name, RelPath};
+use pickbox_support::clock;
+use pickbox_types::forget::{ForgetReport, NamedFiles};
+use pickbox_types::hook_status::HookStatus;
+use pickbox_types::mirror_status::MirrorStatus;
+use pickbox_types::name::{Name, RelPath};
 use serde::Serialize;
 
 use crate::shared::waiting::flush_first;

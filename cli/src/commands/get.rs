@@ -11,7 +11,7 @@ use pickbox_base::text::output::{Progress, StandardOutput};
 use pickbox_client::ask::freshness;
 use pickbox_client::moment::AtArgument;
 use pickbox_client::{Access, Session, SharedFlags, failed, mounted_file};
-use pickbox_raft::terminal::shell_path;
+use pickbox_support::terminal::shell_path;
 use serde::Serialize;
 
 use crate::shared::file_requests::show_json;

@@ -14,15 +14,15 @@ use pickbox_base::text::duration::seconds;
 use pickbox_base::text::output::{is_watched, say};
 use pickbox_client::barrier::Barrier;
 use pickbox_client::{Access, Session, SharedFlags, mention_service, mounted_lock};
-use pickbox_raft::clock;
-use pickbox_raft::terminal::shell_word;
-use pickbox_store::name::RelPath;
+use pickbox_supervisor::flags::checked_ttl;
 use pickbox_supervisor::{HeldLock, LockedEnd, TOKENS, run_while_held, take_in_turn};
+use pickbox_support::clock;
+use pickbox_support::terminal::shell_word;
+use pickbox_types::name::RelPath;
 
 use self::bystanders::Bystanders;
 use self::handover::Handover;
 use crate::shared::locked_command::exit_code;
-use pickbox_supervisor::flags::checked_ttl;
 
 /// Run a command while holding a cluster-wide lock on a path. The command sees the last holder's changes in the
 /// folder, and its own changes are sent before the lock is released. If one of these two steps fails for the path,

@@ -7,7 +7,7 @@ use pickbox_base::text::output::{show, table};
 use pickbox_client::ask::freshness;
 use pickbox_client::moment::AtArgument;
 use pickbox_client::{Access, Session, SharedFlags, service_or_path};
-use pickbox_store::name::Name;
+use pickbox_types::name::Name;
 
 use crate::shared::file_requests::show_json;
 use crate::shared::history::look::list_at;

@@ -10,12 +10,12 @@ use pickbox_base::exit::{CliError, Exit};
 use pickbox_base::text::output::{say, show, show_json, table};
 use pickbox_client::ask::{self, Output};
 use pickbox_client::{Session, SharedFlags, StatusPoll};
-use pickbox_raft::clock;
-use pickbox_raft::terminal::shell_path;
+use pickbox_provision::service::{Departure, before_departure};
+use pickbox_support::clock;
+use pickbox_support::terminal::shell_path;
 use serde::Serialize;
 
 use crate::shared::request_word::one_word;
-use pickbox_provision::service::{Departure, before_departure};
 
 /// How long to wait for a member that makes no progress.
 const STANDSTILL: Duration = Duration::from_mins(1);

@@ -3,7 +3,7 @@
 use argh::{ArgsInfo, FromArgs};
 use pickbox_base::exit::{CliError, Exit};
 use pickbox_client::{Access, Session, SharedFlags, mounted_path};
-use pickbox_store::files::Step;
+use pickbox_types::files::Step;
 
 use crate::shared::file_requests::{changed, in_words, terms};
 

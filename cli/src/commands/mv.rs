@@ -4,7 +4,7 @@ use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
 use pickbox_base::exit::{CliError, Exit};
 use pickbox_client::{Access, Session, SharedFlags, mention_service, mounted_path};
-use pickbox_store::files::Step;
+use pickbox_types::files::Step;
 
 use crate::shared::file_requests::{changed, in_words, terms};
 

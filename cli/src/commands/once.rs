@@ -20,12 +20,12 @@ use pickbox_base::text::duration::seconds;
 use pickbox_base::text::output::{is_watched, say};
 use pickbox_client::barrier::{Barrier, TIMEOUT_MAX, TIMEOUT_MIN, is_about_files};
 use pickbox_client::{NodeClient, Session, SharedFlags, StatusPoll, failed};
-use pickbox_raft::clock;
-use pickbox_raft::terminal::shell_word;
-use pickbox_store::files::Index;
-use pickbox_store::name::RelPath;
-use pickbox_store::once::{KEY_BYTES, KEY_TTL_MS};
+use pickbox_raft_core::ids::Index;
 use pickbox_supervisor::run_job;
+use pickbox_support::clock;
+use pickbox_support::terminal::shell_word;
+use pickbox_types::name::RelPath;
+use pickbox_types::once::{KEY_BYTES, KEY_TTL_MS};
 
 use self::writer::WriterDirectory;
 use crate::shared::holds::{held_files, own_holds};

@@ -14,19 +14,19 @@ use pickbox_base::text::output::say;
 use pickbox_client::ask::ask_ok;
 use pickbox_client::services::fetch_rules;
 use pickbox_client::{Access, Session, SharedFlags, mention_service, mounted_file};
-use pickbox_raft::terminal::shell_word;
-use pickbox_store::agreed::level::Level;
-use pickbox_store::cuts::limit::PauseLimit;
-use pickbox_store::files::Index;
-use pickbox_store::name::RelPath;
-use pickbox_store::pattern::Pattern;
-use pickbox_store::rules::RuleChange;
-use pickbox_store::services::HostCondition;
-use pickbox_store::writers::WriterStatus;
+use pickbox_raft_core::ids::Index;
 use pickbox_supervisor::addresses::{AddressClaim, ServiceAddress, link_warnings};
 use pickbox_supervisor::flags::{check_command, checked_ttl, max_pause, needs_upgrade};
 use pickbox_supervisor::machine::{Assignment, Outcome};
 use pickbox_supervisor::{CutOptions, Duties, Service, StopOptions, supervise};
+use pickbox_support::terminal::shell_word;
+use pickbox_types::cuts::limit::PauseLimit;
+use pickbox_types::level::Level;
+use pickbox_types::name::RelPath;
+use pickbox_types::pattern::Pattern;
+use pickbox_types::rules::RuleChange;
+use pickbox_types::services::HostCondition;
+use pickbox_types::writers::WriterStatus;
 
 use crate::shared::locked_command::exit_code;
 

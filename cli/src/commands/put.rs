@@ -9,8 +9,8 @@ use pickbox_admin::node::Freshness;
 use pickbox_base::exit::{CliError, Exit};
 use pickbox_base::text::output::Progress;
 use pickbox_client::{Access, NodeClient, Session, SharedFlags, is_older, mounted_path};
-use pickbox_store::agreed::level::Version;
-use pickbox_store::name::RelPath;
+use pickbox_types::level::Version;
+use pickbox_types::name::RelPath;
 
 use crate::shared::file_requests::{changed, terms};
 use crate::shared::local_files;
@@ -101,7 +101,7 @@ fn mode_of(text: &str) -> Result<u16, String> {
 /// The path of a file in a directory, under its own name.
 fn inside(directory: &RelPath, file: Option<&Path>) -> Result<RelPath, CliError> {
     let name = file.and_then(Path::file_name).and_then(|name| name.to_str());
-    let name = name.and_then(|name| pickbox_store::name::Name::new(name).ok());
+    let name = name.and_then(|name| pickbox_types::name::Name::new(name).ok());
     name.map(|name| directory.join(&name)).ok_or_else(|| {
         CliError::Usage(
             "The path is a directory, and the input has no name. Pass the complete path of the file.".into(),

@@ -8,22 +8,21 @@ use pickbox_admin::ClusterVerdict;
 use pickbox_base::exit::{AnyError, CliError, Exit};
 use pickbox_base::installed;
 use pickbox_base::installed::nodes::InstalledNode;
-use pickbox_base::text::output;
-use pickbox_base::text::subject;
+use pickbox_base::text::{output, subject};
 use pickbox_client::ask::fetch_status;
 use pickbox_daemon::one_start;
 use pickbox_daemon::readmission::Readmission;
-use pickbox_raft::core::ids::{LogPosition, NodeId};
-use pickbox_raft::core::members::{Member, Members};
 use pickbox_raft::disk::RealDisk;
 use pickbox_raft::identity::Identity;
 use pickbox_raft::join::survey;
 use pickbox_raft::keys::KeyRing;
 use pickbox_raft::net::LogStatus as Standing;
 use pickbox_raft::recover::Survivor;
-use pickbox_raft::terminal::{shell_path, shell_word};
+use pickbox_raft_core::ids::{LogPosition, NodeId};
+use pickbox_raft_core::members::{Member, Members};
 use pickbox_setup::NodeService;
 use pickbox_store::engine::{StateDir, open_index};
+use pickbox_support::terminal::{shell_path, shell_word};
 use serde_json::json;
 
 /// Recover a cluster that has permanently lost its majority. Without --force-new-cluster, the command shows how up
@@ -416,8 +415,8 @@ fn in_json(
 #[cfg(test)]
 mod tests {
     use pickbox_base::installed::instance::Instance;
-    use pickbox_raft::core::ids::{ClusterId, Epoch, Index, Term};
-    use pickbox_raft::core::members::MemberRole;
+    use pickbox_raft_core::ids::{ClusterId, Epoch, Index, Term};
+    use pickbox_raft_core::members::MemberRole;
 
     use super::*;
 

@@ -10,15 +10,15 @@ use pickbox_base::exit::{CliError, Exit};
 use pickbox_base::text::output::{harmless, say, show_json, show_text};
 use pickbox_client::ask::Output;
 use pickbox_client::{NodeClient, Session, SharedFlags};
-use pickbox_store::access_list::Principal;
-use pickbox_store::files::{Step, Transaction};
-use pickbox_store::folder::Accounts;
-use pickbox_store::name::RelPath;
-use pickbox_store::owner::{Account, AccountKind, AccountMapping};
-use pickbox_store::past::{At, Depth, PastEntry};
-use pickbox_store::record::Attributes;
-use pickbox_store::restoring::{FileData, StateHash};
-use pickbox_store::writers::WriterStatus;
+use pickbox_fs::Accounts;
+use pickbox_types::access_list::Principal;
+use pickbox_types::files::{Step, Transaction};
+use pickbox_types::name::RelPath;
+use pickbox_types::owner::{Account, AccountKind, AccountMapping};
+use pickbox_types::past::{At, Depth, PastEntry};
+use pickbox_types::record::Attributes;
+use pickbox_types::restoring::{FileData, StateHash};
+use pickbox_types::writers::WriterStatus;
 use serde::Serialize;
 
 use crate::shared::waiting::flush_first;
@@ -243,9 +243,9 @@ pub(crate) fn rename_account(
 
 #[cfg(test)]
 mod tests {
-    use pickbox_store::access_list::{AccessList, Lists};
-    use pickbox_store::owner::Owner;
-    use pickbox_store::xattr::Xattrs;
+    use pickbox_types::access_list::{AccessList, Lists};
+    use pickbox_types::owner::Owner;
+    use pickbox_types::xattr::Xattrs;
 
     use super::*;
 

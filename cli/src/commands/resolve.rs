@@ -13,7 +13,7 @@ use pickbox_base::exit::{CliError, Exit};
 use pickbox_base::text::output::{say, show, show_json, show_text};
 use pickbox_client::ask::{Output, ask_ok, path_argument};
 use pickbox_client::{Access, HostFolders, Session, SharedFlags, mention_service, mounted_path};
-use pickbox_store::name::RelPath;
+use pickbox_types::name::RelPath;
 use serde::Serialize;
 
 use self::choice::VersionChoice;

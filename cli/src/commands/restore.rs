@@ -14,12 +14,12 @@ use pickbox_client::ask::fetch_status;
 use pickbox_client::moment::AtArgument;
 use pickbox_client::service_parts::ServicePart;
 use pickbox_client::{Access, NodeClient, Session, SharedFlags, WrittenPath, service_or_path};
+use pickbox_raft_core::ids::Index;
 use pickbox_restore::restore::{LaterItems, Restore};
 use pickbox_restore::{Plan, put_back};
-use pickbox_store::files::Index;
-use pickbox_store::name::RelPath;
-use pickbox_store::past::At;
-use pickbox_store::record::Body;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::At;
+use pickbox_types::record::Body;
 
 use self::older::Wanted;
 pub(crate) use self::service::restore_service;

@@ -10,10 +10,10 @@ use pickbox_base::text::output::{show_json, show_text, table};
 use pickbox_client::ask::{Output, ask_ok};
 use pickbox_client::rules::fetch_rules;
 use pickbox_client::{Access, Session, SharedFlags};
-use pickbox_raft::terminal::shell_word;
-use pickbox_store::links::Followed;
-use pickbox_store::pattern::Pattern;
-use pickbox_store::rules::{Assignment, RuleChange, RuleKey};
+use pickbox_support::terminal::shell_word;
+use pickbox_types::links::Followed;
+use pickbox_types::pattern::Pattern;
+use pickbox_types::rules::{Assignment, RuleChange, RuleKey};
 use serde::Serialize;
 
 /// List, set or remove rules. A rule changes how Pickbox treats the paths that a pattern covers, on all hosts.

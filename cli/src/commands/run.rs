@@ -19,8 +19,8 @@ use pickbox_hooks::inbox::StopOrder;
 use pickbox_hooks::live_link::{LiveLink, absolute_link};
 use pickbox_hooks::serve::RunningHook;
 use pickbox_hooks::state_directory::{HookStateDirectory, create_private};
-use pickbox_raft::clock;
-use pickbox_store::name::RelPath;
+use pickbox_support::clock;
+use pickbox_types::name::RelPath;
 
 use crate::shared::followed_path::followed_path;
 

@@ -8,8 +8,8 @@ use argh::{ArgsInfo, FromArgs};
 use pickbox_base::exit::{CliError, Exit};
 use pickbox_base::text::output::{say, show, show_json, table};
 use pickbox_client::ask::ADDRESS_DEFAULT;
-use pickbox_raft::clock;
-use pickbox_raft::terminal::{shell_path, shell_word};
+use pickbox_support::clock;
+use pickbox_support::terminal::{shell_path, shell_word};
 use serde::Serialize;
 
 use crate::commands::cluster::clean::{Consent, stop_and_clean};

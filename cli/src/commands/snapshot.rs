@@ -10,7 +10,7 @@ use pickbox_base::text::output::{show_json, show_text, table};
 use pickbox_base::text::time_text;
 use pickbox_client::ask::{Output, freshness};
 use pickbox_client::{Session, SharedFlags};
-use pickbox_store::snapshots::{NamedSnapshot, Schedule, SnapshotChange, SnapshotName};
+use pickbox_types::snapshots::{NamedSnapshot, Schedule, SnapshotChange, SnapshotName};
 use serde::Serialize;
 
 use self::bytes::{SnapshotHolders, await_copies, check_room, status_for};

@@ -8,7 +8,7 @@ use pickbox_base::text::output::show;
 use pickbox_client::ask::freshness;
 use pickbox_client::moment::AtArgument;
 use pickbox_client::{Access, Session, SharedFlags, mounted_file};
-use pickbox_store::name::RelPath;
+use pickbox_types::name::RelPath;
 
 use crate::shared::file_requests::show_json;
 use crate::shared::history::look::stat_at;

@@ -19,12 +19,12 @@ use pickbox_base::text::time_text;
 use pickbox_client::ask::{ask, fetch_status, parse};
 use pickbox_client::services::fetch_briefs;
 use pickbox_client::{Session, SharedFlags};
+use pickbox_fs::processes::{Descriptor, describe, descriptors};
 use pickbox_hooks::unstarted;
-use pickbox_raft::terminal::shell_path;
 use pickbox_store::agreed::level::VERSION;
-use pickbox_store::folder::processes::{Descriptor, describe, descriptors};
-use pickbox_store::problem_kind::ProblemKind;
 use pickbox_store::sqlite::{DatabaseHeader, HEADER_BYTES};
+use pickbox_support::terminal::shell_path;
+use pickbox_types::problem_kind::ProblemKind;
 
 /// The most processes that are named.
 const USERS_MAX: usize = 20;
@@ -179,7 +179,7 @@ fn for_people(report: &StatusReport, services: &[ServiceBrief], adviser: &Advise
     }
     if let Some(words) = report.history.words(time_text::local) {
         let mut services = report.writers.iter().flat_map(|it| &it.service);
-        let has_cuts = services.any(pickbox_store::services::ServiceRecord::uses_cuts);
+        let has_cuts = services.any(pickbox_types::services::ServiceRecord::uses_cuts);
         let but = if has_cuts { "; a service keeps only its cuts" } else { "" };
         text.extend(["\nhistory: ", &words, but, "\n"]);
     }

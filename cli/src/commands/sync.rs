@@ -11,7 +11,7 @@ use pickbox_admin::node::Scope;
 use pickbox_base::exit::{CliError, Exit};
 use pickbox_base::text::duration::seconds;
 use pickbox_client::{HostFolders, SharedFlags};
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use self::job::SyncJob;
 use crate::shared::waiting::{Receivers, TIMEOUT_SECONDS, awaited_word, in_folder, warn_if_absent};

@@ -17,7 +17,7 @@ use pickbox_base::text::output::{OutputReader, Palette, harmless, offer, show, w
 use pickbox_base::text::subject;
 use pickbox_client::ask::{self, Output};
 use pickbox_client::{Session, SharedFlags};
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use serde::Serialize;

@@ -6,7 +6,7 @@ use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::files::txn;
 use pickbox_base::exit::{CliError, Exit};
 use pickbox_client::{Session, SharedFlags};
-use pickbox_store::files::Step;
+use pickbox_types::files::Step;
 
 use crate::shared::file_requests::{changed, in_words, tokens};
 use crate::shared::local_files;

@@ -9,13 +9,13 @@ use pickbox_base::text::output::say;
 use pickbox_base::text::time_text;
 use pickbox_client::moment::AtArgument;
 use pickbox_client::{Access, NodeClient, Session, SharedFlags, service_or_path};
-use pickbox_raft::terminal::shell_word;
+use pickbox_raft_core::ids::Index;
 use pickbox_restore::put_back::PAUSE_MS;
 use pickbox_restore::undo::{Undo, Undone};
 use pickbox_restore::{ChangeReader, LeftReason, NotedChange, Plan};
-use pickbox_store::files::Index;
-use pickbox_store::name::RelPath;
-use pickbox_store::past::{At, ChangeOrder, ChangeQuery, ChangeScope, Depth, PastChange};
+use pickbox_support::terminal::shell_word;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::{At, ChangeOrder, ChangeQuery, ChangeScope, Depth, PastChange};
 
 use crate::shared::revert::hindrances::{Concern, Unsent};
 use crate::shared::revert::job::{JobId, JobRequest, JobRun};

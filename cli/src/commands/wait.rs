@@ -7,7 +7,7 @@ use pickbox_admin::node::Scope;
 use pickbox_base::exit::{CliError, Exit};
 use pickbox_base::text::duration::seconds;
 use pickbox_client::{Session, SharedFlags};
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use crate::shared::waiting::{Receivers, TIMEOUT_SECONDS, awaited_word, in_folder, show_index};
 

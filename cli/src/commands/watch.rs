@@ -9,8 +9,8 @@ use pickbox_base::text::time_text;
 use pickbox_client::{
     Access, NodeClient, Session, SharedFlags, failed, mention_service, mounted_path,
 };
-use pickbox_raft::clock;
-use pickbox_store::files::Index;
+use pickbox_raft_core::ids::Index;
+use pickbox_support::clock;
 
 use crate::shared::file_requests::show_json;
 use crate::shared::history::pieces::sha256_of;

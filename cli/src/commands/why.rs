@@ -8,9 +8,8 @@ use pickbox_base::exit::{CliError, Exit};
 use pickbox_base::text::output::{show_json, show_text};
 use pickbox_client::ask::{Output, ask_ok, parse, path_argument};
 use pickbox_client::{Access, Session, SharedFlags, service_or_path};
-use pickbox_store::why::{Disk, FileOnDisk, Reason, WhyReport};
-
-use pickbox_store::folder::processes;
+use pickbox_fs::processes;
+use pickbox_types::why::{Disk, FileOnDisk, Reason, WhyReport};
 
 /// Explain whether a path is up to date, and if not, why. The command shows the version that the cluster has agreed
 /// on, what each host has, and what the path is waiting for.

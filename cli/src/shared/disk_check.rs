@@ -8,7 +8,7 @@ use pickbox_base::text::output::{Progress, show_json, show_text};
 use pickbox_base::text::subject::advised;
 use pickbox_client::StatusPoll;
 use pickbox_client::ask::{Output, ask_ok};
-use pickbox_store::scrub::{Findings, ScrubReport};
+use pickbox_types::scrub::{Findings, ScrubReport};
 
 pub(crate) fn check(request: &str, target: &Target, output: Output) -> Result<Exit, CliError> {
     ask_ok(target.clone(), request)?;

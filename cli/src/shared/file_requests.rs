@@ -6,8 +6,9 @@ use pickbox_admin::files::Terms;
 use pickbox_base::exit::{CliError, Exit};
 use pickbox_base::text::output::{self, say};
 use pickbox_client::{Session, SharedFlags};
-use pickbox_store::files::{Expect, Index, Step};
+use pickbox_raft_core::ids::Index;
 use pickbox_supervisor::TOKENS;
+use pickbox_types::files::{Expect, Step};
 use serde::Serialize;
 
 /// The conditions from `--if-version`, and the locks of the environment.

@@ -5,7 +5,7 @@ use pickbox_base::exit::CliError;
 use pickbox_base::text::output::say;
 use pickbox_client::{Access, Session, SharedFlags, mention_service};
 use pickbox_hooks::Route;
-use pickbox_store::name::RelPath;
+use pickbox_types::name::RelPath;
 
 /// Reads the word, and warns if it leads to nothing. Missing rights are reported here, and not as an endless wait.
 pub(crate) fn followed_path(

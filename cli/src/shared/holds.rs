@@ -13,10 +13,10 @@ use pickbox_base::text::output::{show_json, show_text, table};
 use pickbox_base::text::subject::advised;
 use pickbox_client::ask::{Output, ask, ask_ok, parse};
 use pickbox_client::{HostFolders, Session, SharedFlags};
-use pickbox_raft::terminal::shell_word;
-use pickbox_store::ignored::line_for;
-use pickbox_store::name::RelPath;
-use pickbox_store::node_status::{HeldOverwrites, Hold};
+use pickbox_support::terminal::shell_word;
+use pickbox_types::ignored::line_for;
+use pickbox_types::name::RelPath;
+use pickbox_types::node_status::{HeldOverwrites, Hold};
 use serde::Serialize;
 
 use self::pins::ServicePin;
@@ -386,7 +386,7 @@ fn utc(seconds: u64) -> String {
 #[cfg(test)]
 mod tests {
     use pickbox_admin::status::MemberRole;
-    use pickbox_store::node_status::NodeStatus;
+    use pickbox_types::node_status::NodeStatus;
 
     use super::*;
 

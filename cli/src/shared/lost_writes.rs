@@ -7,8 +7,8 @@ use pickbox_admin::{Code, services};
 use pickbox_base::exit::CliError;
 use pickbox_client::Session;
 use pickbox_client::ask::{ask_ok, parse};
-use pickbox_store::name::RelPath;
-use pickbox_store::services::{LostAction, LostReport, LostRequest};
+use pickbox_types::name::RelPath;
+use pickbox_types::services::{LostAction, LostReport, LostRequest};
 
 use super::waiting::{flush_with_progress, wait_with_progress};
 

@@ -2,8 +2,8 @@
 
 use pickbox_admin::client::Target;
 use pickbox_client::ask::{ask_ok, parse, path_argument};
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::why::{Disk, Reason, WhyReport};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::why::{Disk, Reason, WhyReport};
 
 /// The ignore file that keeps a path from being replicated. `None` also if the node does not tell this user.
 pub(crate) fn ignored_by(target: &Target, path: &RelPath) -> Option<String> {

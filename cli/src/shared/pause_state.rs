@@ -9,7 +9,7 @@ use pickbox_base::text::output::{show_json, show_text};
 use pickbox_base::text::subject::advised;
 use pickbox_client::StatusPoll;
 use pickbox_client::ask::Output;
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use serde::Serialize;
 
 /// How long the nodes may take to show that they follow an order.

@@ -11,15 +11,15 @@ use pickbox_admin::node::Scope;
 use pickbox_base::exit::{CliError, Exit};
 use pickbox_base::text::output::{harmless, say, show};
 use pickbox_client::ask::with_client;
+use pickbox_client::progress::with_progress;
 use pickbox_client::{Access, PathTrace, Session, SharedFlags, service_or_path};
-use pickbox_raft::terminal::shell_word;
-use pickbox_store::files::Index;
-use pickbox_store::name::RelPath;
+use pickbox_raft_core::ids::Index;
+use pickbox_support::terminal::shell_word;
+use pickbox_types::name::RelPath;
 use serde::Serialize;
 
 use self::for_hooks::HookGoal;
 use self::for_mirrors::MirrorGoal;
-use pickbox_client::progress::with_progress;
 
 /// The default timeout in seconds.
 pub(crate) const TIMEOUT_SECONDS: u64 = 30;

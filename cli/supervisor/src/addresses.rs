@@ -20,9 +20,9 @@ use pickbox_base::host_addresses::HostAddresses;
 use pickbox_client::ask::fetch_status;
 use pickbox_client::services::fetch_listed;
 use pickbox_raft::{address, names};
-use pickbox_store::name::RelPath;
-use pickbox_store::requests::Freshness;
-use pickbox_store::services::ListedService;
+use pickbox_types::name::RelPath;
+use pickbox_types::requests::Freshness;
+use pickbox_types::services::ListedService;
 use rustix::thread::{CapabilitySet, capabilities};
 
 use self::conflicts::{Writer, require_silence};

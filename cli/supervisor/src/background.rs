@@ -9,9 +9,9 @@ use pickbox_base::exit::CliError;
 use pickbox_client::ask::with_client;
 use pickbox_client::barrier::Barrier;
 use pickbox_client::services::{change_service, fetch_listed};
-use pickbox_store::name::RelPath;
-use pickbox_store::requests::{Freshness, Scope};
-use pickbox_store::services::{ListedService, MoveFailure, ServiceAction};
+use pickbox_types::name::RelPath;
+use pickbox_types::requests::{Freshness, Scope};
+use pickbox_types::services::{ListedService, MoveFailure, ServiceAction};
 
 use crate::machine::SendFailure;
 use crate::signals::start_without_signals;

@@ -16,7 +16,7 @@ use pickbox_base::exit::CliError;
 use pickbox_base::files::{self, PRIVATE_FILE};
 use pickbox_base::program;
 use pickbox_base::text::output::say;
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::{Mode, fchmod};
 use rustix::process::RawPid;

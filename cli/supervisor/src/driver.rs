@@ -5,12 +5,11 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, Sender, never};
-use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::files::client::Client;
 use pickbox_admin::node_report::{NodeReport, Reached};
-use pickbox_admin::rules;
 use pickbox_admin::status::MemberRole;
+use pickbox_admin::{Code, rules};
 use pickbox_base::exit::CliError;
 use pickbox_base::notify::Notifier;
 use pickbox_base::text::output::say;
@@ -18,17 +17,17 @@ use pickbox_client::NodeClient;
 use pickbox_client::ask::{ask_ok, fetch_status};
 use pickbox_client::barrier::Barrier;
 use pickbox_client::services::{change_service, fetch_listed};
-use pickbox_raft::clock;
-use pickbox_store::cuts::CutMode;
-use pickbox_store::name::Name;
-use pickbox_store::pattern::Pattern;
-use pickbox_store::requests::{Freshness, Scope};
-use pickbox_store::rules::RuleChange;
-use pickbox_store::services::{
+use pickbox_support::clock;
+use pickbox_types::cuts::CutMode;
+use pickbox_types::name::Name;
+use pickbox_types::pattern::Pattern;
+use pickbox_types::requests::{Freshness, Scope};
+use pickbox_types::rules::RuleChange;
+use pickbox_types::services::{
     Ailment, HostCondition, ListedService, Maintenance, Notice, ServiceAction, ServiceDetails,
     ServiceOrder, ServiceRecord, TurnEnd, TurnReport,
 };
-use pickbox_store::writers::standbys_path;
+use pickbox_types::writers::standbys_path;
 
 use crate::addresses::{AddressKeeper, ServiceAddress};
 use crate::background::{Directory, RecordFeed};

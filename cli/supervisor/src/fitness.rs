@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use pickbox_admin::service_words::trouble_words;
 use pickbox_base::Host;
 use pickbox_base::installed::service_layout::{DataMount, ServiceLayout};
-use pickbox_raft::clock;
-use pickbox_raft::terminal::shell_path;
-use pickbox_store::services::{ServiceParts, ServiceRecord, TurnEnd};
+use pickbox_support::clock;
+use pickbox_support::terminal::shell_path;
+use pickbox_types::services::{ServiceParts, ServiceRecord, TurnEnd};
 
 use crate::unit::Unit;
 

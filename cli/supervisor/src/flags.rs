@@ -6,7 +6,7 @@ use std::time::Duration;
 use pickbox_admin::Code;
 use pickbox_base::exit::CliError;
 use pickbox_base::text::duration;
-use pickbox_store::files::LOCK_TTL_MS;
+use pickbox_types::files::LOCK_TTL_MS;
 
 const RANGE: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_mins(1);
 

@@ -9,7 +9,7 @@ use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use pickbox_base::text::output::{self, say};
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use rustix::process::{Signal, getpgid, getpid, kill_current_process_group, kill_process};
 
 use crate::command_group::CommandGroup;

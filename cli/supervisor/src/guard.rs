@@ -12,7 +12,7 @@ use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::SigSet;
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::{Pid, RawPid, getpgrp, getpid};
 use rustix::time::{ClockId, Timespec, clock_gettime};

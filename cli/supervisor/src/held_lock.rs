@@ -9,10 +9,10 @@ use pickbox_admin::client::Target;
 use pickbox_admin::files::client::{Client, FileError};
 use pickbox_base::exit::CliError;
 use pickbox_client::{NodeClient, failed};
-use pickbox_raft::clock;
-use pickbox_store::files::Index;
-use pickbox_store::ignored::OWN;
-use pickbox_store::name::RelPath;
+use pickbox_raft_core::ids::Index;
+use pickbox_support::clock;
+use pickbox_types::ignored::OWN;
+use pickbox_types::name::RelPath;
 use twox_hash::XxHash3_64;
 
 use crate::signals::start_without_signals;

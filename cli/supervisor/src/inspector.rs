@@ -11,10 +11,10 @@ use pickbox_base::Host;
 use pickbox_base::exit::CliError;
 use pickbox_base::installed::service_layout::ServiceLayout;
 use pickbox_client::services::{change_service, fetch_listed};
-use pickbox_raft::terminal::shell_word;
-use pickbox_store::folder::processes;
-use pickbox_store::requests::Freshness;
-use pickbox_store::services::{ListedService, Notice, ServiceAction, ServiceRecord, TurnPhase};
+use pickbox_fs::processes;
+use pickbox_support::terminal::shell_word;
+use pickbox_types::requests::Freshness;
+use pickbox_types::services::{ListedService, Notice, ServiceAction, ServiceRecord, TurnPhase};
 
 use crate::background::Directory;
 use crate::pausing::{DataPlace, Extent};

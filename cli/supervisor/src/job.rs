@@ -15,8 +15,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use pickbox_base::text::output::is_watched;
-use pickbox_raft::clock;
-use pickbox_store::name::RelPath;
+use pickbox_support::clock;
+use pickbox_types::name::RelPath;
 use rustix::process::{
     Pid, Signal, WaitOptions, geteuid, getpid, kill_process, set_child_subreaper, wait,
 };

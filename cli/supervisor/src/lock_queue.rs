@@ -13,9 +13,9 @@ use pickbox_admin::files::LockReport;
 use pickbox_admin::files::client::Client;
 use pickbox_base::exit::CliError;
 use pickbox_client::NodeClient;
-use pickbox_raft::clock;
-use pickbox_store::files::Index;
-use pickbox_store::name::{Name, RelPath};
+use pickbox_raft_core::ids::Index;
+use pickbox_support::clock;
+use pickbox_types::name::{Name, RelPath};
 
 use crate::held_lock::{HeldLock, LockName};
 use crate::queue_place::{QueuePlace, SHORT_TTL};

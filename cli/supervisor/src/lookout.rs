@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use pickbox_admin::StatusReport;
 use pickbox_base::exit::CliError;
 use pickbox_client::ask::fetch_status;
-use pickbox_raft::clock;
-use pickbox_store::agreed::level::Level;
-use pickbox_store::problem_kind::ProblemKind;
+use pickbox_support::clock;
+use pickbox_types::level::Level;
+use pickbox_types::problem_kind::ProblemKind;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 

@@ -21,9 +21,9 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Sender, bounded};
 use pickbox_base::exit::CliError;
-use pickbox_raft::clock;
-use pickbox_store::cuts::limit::PauseLimit;
-use pickbox_store::files::Index;
+use pickbox_raft_core::ids::Index;
+use pickbox_support::clock;
+use pickbox_types::cuts::limit::PauseLimit;
 
 use self::dialogue::{Dialogue, TurnLink};
 use crate::background::Directory;

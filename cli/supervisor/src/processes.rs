@@ -6,8 +6,8 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::time::Duration;
 
-use pickbox_raft::clock;
-use pickbox_store::folder::processes;
+use pickbox_fs::processes;
+use pickbox_support::clock;
 use rustix::process::{Pid, RawPid, Signal, kill_process, kill_process_group, test_kill_process};
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};

@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use pickbox_admin::files::LockReport;
-use pickbox_store::files::Index;
-use pickbox_store::name::RelPath;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::name::RelPath;
 
 /// The time of a challenged ticket, and of every ticket up to 0.3.0.
 pub(super) const SHORT_TTL: Duration = Duration::from_secs(3);

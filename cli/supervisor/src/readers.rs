@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pickbox_store::services::{ServiceAction, ServiceOrder, ServiceRecord};
+use pickbox_types::services::{ServiceAction, ServiceOrder, ServiceRecord};
 
 use crate::machine::Time;
 

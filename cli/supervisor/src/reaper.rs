@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use pickbox_base::exit::CliError;
 use pickbox_base::text::output::say;
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use rustix::process::{
     Pid, Signal, WaitOptions, WaitStatus, getpgrp, getpid, getppid, kill_process,
     kill_process_group, set_child_subreaper, wait,

@@ -8,8 +8,8 @@ use std::time::Duration;
 use std::{env, io};
 
 use pickbox_base::exit::CliError;
-use pickbox_store::name::RelPath;
-use pickbox_store::services::{HostTrouble, is_service_name};
+use pickbox_types::name::RelPath;
+use pickbox_types::services::{HostTrouble, is_service_name};
 use rustix::process::Pid;
 
 use crate::command_group::CommandGroup;

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use pickbox_base::Host;
 use pickbox_base::installed::installed_nodes;
 use pickbox_base::installed::service_layout::{NOTES, ServiceLayout, note_path};
-use pickbox_raft::terminal::shell_word;
+use pickbox_support::terminal::shell_word;
 use serde::{Deserialize, Serialize};
 
 pub use self::tree::{BYTES_MAX, Body, ENTRIES_MAX, Entry, Tree, TreeReader, is_reachable_by_all};

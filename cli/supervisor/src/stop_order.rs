@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use pickbox_base::Host;
 use pickbox_base::notify::Notifier;
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use crate::processes::ProcessStat;
 

@@ -23,10 +23,10 @@ use pickbox_base::Host;
 use pickbox_base::exit::CliError;
 use pickbox_base::installed::service_layout::{ServiceLayout, data_paths};
 use pickbox_base::text::output::say;
-use pickbox_raft::clock;
-use pickbox_raft::terminal::{shell_path, shell_word};
-use pickbox_store::name::RelPath;
-use pickbox_store::services::HostTrouble;
+use pickbox_support::clock;
+use pickbox_support::terminal::{shell_path, shell_word};
+use pickbox_types::name::RelPath;
+use pickbox_types::services::HostTrouble;
 
 use self::gate::Gate;
 use self::link::RunnerLink;

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use pickbox_support::clock;
+
 use super::rig::{NodeDirs, TestNode, leader};
-use crate::clock;
 
 /// CPU time of this process, in clock ticks of 10 ms.
 fn cpu_ticks() -> u64 {

@@ -80,10 +80,10 @@ impl IdleClock {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_support::clock;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::clock;
 
     const STEP: Duration = Duration::from_millis(100);
 

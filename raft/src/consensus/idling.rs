@@ -3,10 +3,10 @@
 use pickbox_raft_core::Event;
 use pickbox_raft_core::ids::NodeId;
 use pickbox_raft_core::message::{Body, Message};
+use pickbox_support::clock;
 
 use super::Consensus;
 use super::membership_requests::ForwardedRequest;
-use crate::clock;
 
 /// Whether an event is more than the heartbeat of an idle cluster.
 pub(super) fn is_work(event: &Event) -> bool {

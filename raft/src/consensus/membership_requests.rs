@@ -342,7 +342,7 @@ mod tests {
     /// The leader redials a member whose address changes, which can drop its answer.
     #[test]
     fn an_announcement_without_an_answer_makes_way_for_the_next() {
-        let (mut requests, now) = (MembershipRequests::default(), crate::clock::now());
+        let (mut requests, now) = (MembershipRequests::default(), pickbox_support::clock::now());
         let change = Change::Readdress { id: NodeId::new(1), address: "web1:1".to_owned() };
         let id = requests.open(Requester::ThisNode, RequestedAction::Change(change), None, now);
         requests.forwarded(id.unwrap(), NodeId::new(2));

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use pickbox_raft_core::event::{RoleChange, RoleName};
 use pickbox_raft_core::ids::{Index, NodeId};
+use pickbox_support::histogram::Histogram;
 
-use crate::histogram::Histogram;
 use crate::wal::WalCounters;
 
 /// Number of changes that are timed at once until all members have them. While a member is away, no
@@ -78,8 +78,9 @@ impl Metrics {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_support::clock;
+
     use super::*;
-    use crate::clock;
 
     fn count(histogram: &Histogram) -> u64 {
         histogram.counts().iter().sum()

@@ -23,9 +23,9 @@ use pickbox_raft_core::members::{Member, MemberRole, Members};
 use pickbox_raft_core::message::Message;
 use pickbox_raft_core::time::Time;
 use pickbox_raft_core::{Core, CoreEvent, Output};
+use pickbox_support::clock;
 
 use crate::api::{Command, Counters, Delivery, MemberStatus, Release, RoleChange, Status};
-use crate::clock;
 use crate::log_writer::{Failure, Job, LogEvent};
 use crate::net::backoff::LogLimiter;
 use crate::net::frame::{CONTROL_BYTES_MAX, FrameKind};

@@ -10,11 +10,12 @@ use std::time::{Duration, Instant};
 use pickbox_raft_core::event::Change;
 use pickbox_raft_core::ids::NodeId;
 use pickbox_raft_core::members::Members;
+use pickbox_support::clock;
 
 use super::Consensus;
 use super::membership_requests::{RequestedAction, Requester};
+use crate::address;
 use crate::net::backoff::LogLimiter;
-use crate::{address, clock};
 
 /// The time between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -124,9 +124,9 @@ impl Outstanding {
 #[cfg(test)]
 mod tests {
     use pickbox_raft_core::log::Payload;
+    use pickbox_support::clock;
 
     use super::*;
-    use crate::clock;
 
     const RUN: Incarnation = Incarnation::new(9);
 

@@ -2,12 +2,12 @@
 
 use pickbox_raft_core::CoreEvent;
 use pickbox_raft_core::ids::NodeId;
+use pickbox_support::clock;
 
 use super::Consensus;
 use super::membership_requests::ForwardedRequest;
 use super::stalls::{Lag, Sample};
 use crate::api::{Stall, StallCause};
-use crate::clock;
 
 impl Consensus {
     /// At the end of a turn, a leader samples its members, and a follower reports progress with a state.

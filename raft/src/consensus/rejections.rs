@@ -170,11 +170,10 @@ pub(crate) fn removed(me: &LocalNode, at: Index) -> String {
 #[cfg(test)]
 mod tests {
     use pickbox_raft_core::ids::{ClusterId, Epoch, Fingerprint, Incarnation};
-
     use pickbox_raft_core::members::{Member, MemberRole};
+    use pickbox_support::clock;
 
     use super::*;
-    use crate::clock;
     use crate::runs::Lineage;
 
     fn me() -> LocalNode {

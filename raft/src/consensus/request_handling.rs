@@ -3,15 +3,16 @@
 use std::time::Duration;
 
 use pickbox_raft_core::CoreEvent;
-
 use pickbox_raft_core::event::{
     Change, ChangeId, ChangeRefusal, JoinAuthorization, RoleName, TransferFailure,
 };
 use pickbox_raft_core::ids::{Fingerprint, NodeId};
 use pickbox_raft_core::members::Member;
+use pickbox_support::clock;
 
 use super::Consensus;
 use super::membership_requests::{ForwardedRequest, Outcome, RequestedAction, Requester, unknown};
+use crate::address;
 use crate::identity::check_name;
 use crate::join::STOP_IT_FIRST;
 use crate::net::Vouched;
@@ -19,7 +20,6 @@ use crate::net::frame::FrameKind;
 use crate::net::hello::{self, HandshakeRefusal, JoinReply, LogStatus};
 use crate::net::join_request::JoinRequest;
 use crate::net::transport::ConnectionId;
-use crate::{address, clock};
 
 /// The shortest time between two requests for the list of members.
 const ASK_INTERVAL: Duration = Duration::from_secs(1);

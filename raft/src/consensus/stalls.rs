@@ -121,10 +121,10 @@ impl Reception {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_support::clock;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::clock;
 
     /// The stall after one sample a second.
     fn after(seconds: u64, sample: impl Fn(u64) -> Sample) -> Option<StallCause> {

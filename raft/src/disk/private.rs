@@ -6,9 +6,8 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
+use pickbox_support::terminal::shell_path;
 use rustix::fs::{self, AtFlags, Dir, FileType, Mode, OFlags};
-
-use crate::terminal::shell_path;
 
 /// Refuses a file or directory that others can access or that belongs to another user. The error
 /// names the command that repairs it.

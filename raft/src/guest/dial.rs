@@ -7,10 +7,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use pickbox_raft_core::ids::{ClusterId, Fingerprint};
+use pickbox_support::clock;
 
 use super::answer::Admission;
 use super::stream::{GuestStream, SharedSocket, timed_out};
-use crate::clock;
 use crate::disk::RealDisk;
 use crate::identity::{check_name, random_u64};
 use crate::keys::{KeyError, KeyRing, NodeKey};

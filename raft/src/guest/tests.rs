@@ -5,10 +5,10 @@ use std::thread::{Builder, JoinHandle, scope};
 
 use mio::Poll;
 use pickbox_raft_core::ids::{ClusterId, Epoch};
+use pickbox_support::clock;
 
 use super::answer::Admission;
 use super::*;
-use crate::clock;
 use crate::join::{JoinError, JoinOptions, Seed, join};
 use crate::net::Waker;
 use crate::net::acceptor::{AcceptorHandle, HandshakeAcceptor};

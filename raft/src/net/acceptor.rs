@@ -22,6 +22,7 @@ use mio::{Events, Interest, Poll, Token};
 use pickbox_raft_core::event::JoinAuthorization;
 use pickbox_raft_core::ids::{ClusterId, Epoch, Fingerprint};
 use pickbox_raft_core::members::JoinToken;
+use pickbox_support::clock;
 use rustls::{ServerConfig, ServerConnection};
 
 use super::admission::{self, Applicant};
@@ -35,7 +36,6 @@ use super::stream::Stream;
 use super::tls;
 use super::trust::{SharedTrust, Trust};
 use super::waker::Waker;
-use crate::clock;
 use crate::credentials;
 use crate::guest::{Caller, Decision, Enrolment, GuestDoor, Reception};
 use crate::keys::KeyRing;

@@ -107,8 +107,9 @@ impl<K: PartialEq> KeyedLogLimiter<K> {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_support::clock;
+
     use super::*;
-    use crate::clock;
 
     /// fault 64, 80: many messages of one kind give one line, and do not hide another kind.
     #[test]

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use log::Level;
 use mio::{Registry, Token};
 use pickbox_raft_core::ids::{Epoch, Fingerprint, Index, NodeId};
+use pickbox_support::clock;
 
 use super::backoff::{Backoff, LogLimiter};
 use super::frame::{Frame, FrameError, FrameKind, Parser, Phase};
@@ -21,7 +22,7 @@ use super::tls::{self, Pin};
 use super::trust::Contact;
 use crate::identity::check_name;
 use crate::keys::KeyRing;
-use crate::{clock, names};
+use crate::names;
 
 /// Time limit for connecting and the handshake together.
 pub(crate) const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
@@ -605,9 +606,10 @@ pub(crate) fn say(stream: &mut Stream, frame: Option<Frame>) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_support::clock;
+
     use super::super::tests::rig::{identity, key, keys, node};
     use super::*;
-    use crate::clock;
     use crate::disk::sim::SimDisk;
 
     /// The message about an outdated member says what to do.

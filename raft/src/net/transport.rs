@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use mio::{Events, Poll, Token};
 use pickbox_raft_core::event::JoinAuthorization;
 use pickbox_raft_core::ids::{Fingerprint, Incarnation, NodeId, TokenId};
+use pickbox_support::clock;
 
 use super::acceptor::{AcceptorHandle, Arrival, Greeted, JoinCandidate, origin};
 use super::backoff::KeyedLogLimiter;
@@ -24,7 +25,6 @@ use super::stream::Stream;
 use super::trust::{Logged, Trust, Vouched};
 use super::twins::{KnownRuns, Standing, Twin, Twins};
 use super::waker::Waker;
-use crate::clock;
 use crate::keys::KeyRing;
 use crate::runs::Lineage;
 

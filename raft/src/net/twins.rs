@@ -101,10 +101,10 @@ impl Twins {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_support::clock;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::clock;
 
     const MEMBER: NodeId = NodeId::new(3);
 

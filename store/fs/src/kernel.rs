@@ -241,7 +241,7 @@ impl FileHandle {
     /// The time since 1970 by the clock that sets file timestamps.
     #[expect(clippy::unused_self, reason = "a simulated disk has a clock of its own")]
     pub(super) fn wall(&self) -> Duration {
-        pickbox_raft::clock::wall()
+        pickbox_support::clock::wall()
     }
 
     pub(super) fn space(&self) -> Result<Space> {
@@ -484,7 +484,7 @@ impl FileHandle {
     /// The processor time of this thread so far.
     #[expect(clippy::unused_self, reason = "a simulated file has a clock of its own")]
     pub(super) fn processor_time(&self) -> Duration {
-        pickbox_raft::clock::processor_time()
+        pickbox_support::clock::processor_time()
     }
 
     pub(super) fn clone_from(&self, source: &Self) -> Result<()> {

@@ -5,14 +5,15 @@
 //! backup. So it stays at the name, in either order of the two changes, and is in conflict with the new file there.
 //! If the new file comes later, or a whole directory was replaced, the edit follows and a node asks for a copy of it.
 
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::op::{Incoming, Location, Note, Outcome, Parent};
+use pickbox_types::record::{Body, FileId, Record, VersionVector};
+
 use super::Stop;
 use super::level::Level;
 use super::namespace::Namespace;
 use super::parent::ParentPlan;
 use super::tree::PathEntry;
-use crate::name::{Name, RelPath};
-use crate::op::{Incoming, Location, Note, Outcome, Parent};
-use crate::record::{Body, FileId, Record, VersionVector};
 
 /// Endings of backups, besides `~`. Digits or further endings may follow.
 const ENDINGS: [&[u8]; 6] = [b"bak", b"backup", b"old", b"orig", b"sav", b"save"];
@@ -113,9 +114,10 @@ impl Namespace<'_, '_> {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_types::op::Op;
+
     use super::*;
     use crate::agreed::world::{World, create, file, name, rel, rename, replace};
-    use crate::op::Op;
 
     #[test]
     fn an_edit_that_goes_on_has_one_copy_at_its_former_path() {

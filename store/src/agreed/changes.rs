@@ -3,22 +3,22 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::files::FileRefusal;
+use pickbox_types::history_rows::{HistoryKey, PRUNE_ROWS_MAX};
+use pickbox_types::name::RelPath;
+use pickbox_types::op::{Note, Op, Outcome};
+use pickbox_types::past::{ChangeDetails, ChangeHead, ChangeNote, ChangeRow, PastRefusal};
+use pickbox_types::record::{Body, FileId, Record};
+use pickbox_types::restoring::JobMark;
+use pickbox_types::snapshots::{SnapshotChange, SnapshotSet, SnapshotTime};
 
 use super::level::Level;
 use super::namespace::Namespace;
 use super::tree::Ancestry;
 use super::{Stop, Touched};
-use crate::files::FileRefusal;
-use crate::history_rows::{HistoryKey, PRUNE_ROWS_MAX};
 use crate::index::IndexError;
 use crate::index::change_rows::{self, erase_change, write_change};
-use crate::name::RelPath;
-use crate::op::{Note, Op, Outcome};
-use crate::past::{ChangeDetails, ChangeHead, ChangeNote, ChangeRow, PastRefusal};
-use crate::record::{Body, FileId, Record};
-use crate::restoring::JobMark;
-use crate::snapshots::{SnapshotChange, SnapshotSet, SnapshotTime};
 
 /// The first and the last effect of an entry on each file, in the order of the first.
 fn net_effects(touched: &[Touched]) -> Vec<(&Touched, &Touched)> {

@@ -1,14 +1,15 @@
 //! Conflicts: making the copy, and remembering which edits belong to it.
 
+use pickbox_types::history_rows::Reason;
+use pickbox_types::name::Name;
+use pickbox_types::op::{Outcome, Refusal};
+use pickbox_types::record::{Body, FileId, LosingLine, Record, VersionVector};
+
 use super::conflict_name::CopyNames;
 use super::namespace::Namespace;
 use super::parent::ParentPlan;
 use super::{ChangeContext, Stop, refuse};
-use crate::history_rows::Reason;
 use crate::index::IndexError;
-use crate::name::Name;
-use crate::op::{Outcome, Refusal};
-use crate::record::{Body, FileId, LosingLine, Record, VersionVector};
 
 /// How many conflict names are tried for one thing: `-2`, `-3`...
 pub const CONFLICT_TRIES_MAX: u32 = 64;

@@ -6,9 +6,10 @@
 
 use std::fmt::Display;
 
+use pickbox_types::name::{NAME_BYTES_MAX, Name, RelPath};
+use pickbox_types::rules::{ConflictNames, RuleSet};
+
 use super::level::Level;
-use crate::name::{NAME_BYTES_MAX, Name, RelPath};
-use crate::rules::{ConflictNames, RuleSet};
 
 /// The endings of scripts that web servers execute, in any case. A change of this list needs a new level.
 const SCRIPT_ENDINGS: [&str; 24] = [
@@ -96,11 +97,11 @@ fn cut(name: &[u8], room: usize) -> &[u8] {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_types::pattern::Pattern;
+    use pickbox_types::rules::{Assignment, RuleChange};
     use proptest::prelude::*;
 
     use super::*;
-    use crate::pattern::Pattern;
-    use crate::rules::{Assignment, RuleChange};
 
     /// The name of a copy, in a folder with the rule `/site conflicts=hidden`.
     fn copy_of(path: &str, is_directory: bool, level: Level, number: u32) -> String {

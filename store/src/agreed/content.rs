@@ -1,17 +1,18 @@
 //! New contents and attributes for existing files.
 
+use pickbox_types::access_list::RIGHTS;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::history_rows::Reason;
+use pickbox_types::name::PATH_BYTES_MAX;
+use pickbox_types::op::{Incoming, Keep, Location, Note, Outcome, Refusal};
+use pickbox_types::owner::Owner;
+use pickbox_types::record::{Attributes, Body, FileId, Record, VersionVector};
+use pickbox_types::time::Time;
+
 use super::level::Level;
 use super::namespace::{Namespace, not_root};
 use super::{Stop, refuse};
-use crate::access_list::RIGHTS;
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
-use crate::history_rows::Reason;
 use crate::index::IndexError;
-use crate::name::PATH_BYTES_MAX;
-use crate::op::{Incoming, Keep, Location, Note, Outcome, Refusal};
-use crate::owner::Owner;
-use crate::record::{Attributes, Body, FileId, Record, VersionVector};
-use crate::time::Time;
 
 /// Permission bits of files. They never get set-id or sticky bits.
 const FILE_MODE_MASK: u16 = 0o777;
@@ -194,7 +195,7 @@ impl Namespace<'_, '_> {
     pub(super) fn fresh_from(
         &self,
         parent: FileId,
-        name: crate::name::Name,
+        name: pickbox_types::name::Name,
         new: &Incoming,
     ) -> Record {
         self.fresh(parent, name, new.body.clone(), normalized(&new.body, &new.attributes, None))

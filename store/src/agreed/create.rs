@@ -1,12 +1,13 @@
 //! New files, directories and symlinks, at names that may be taken.
 
+use pickbox_types::content_id::INLINE_BYTES_MAX;
+use pickbox_types::op::{Incoming, Location, Note, Outcome};
+use pickbox_types::record::{Body, FileId, Record, VersionVector};
+
 use super::content::check;
 use super::level::Level;
 use super::namespace::Namespace;
 use super::{LOSING_LINES_MAX, Stop};
-use crate::content_id::INLINE_BYTES_MAX;
-use crate::op::{Incoming, Location, Note, Outcome};
-use crate::record::{Body, FileId, Record, VersionVector};
 
 impl Namespace<'_, '_> {
     pub(super) fn create(&mut self, at: &Location, new: &Incoming) -> Result<Outcome, Stop> {

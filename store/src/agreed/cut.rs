@@ -2,16 +2,17 @@
 //!
 //! Locks do not count: the steps describe what has happened on the writer's disk already.
 
+use pickbox_types::content_id::INLINE_BYTES_MAX;
+use pickbox_types::cut_part::CutPart;
+use pickbox_types::files::{FileRefusal, Step};
+use pickbox_types::name::RelPath;
+use pickbox_types::op::{Incoming, Outcome, Refusal};
+use pickbox_types::services::ServiceRecord;
+
 use super::content::check;
 use super::level::Level;
 use super::{Namespace, Stop, refuse};
-use crate::content_id::INLINE_BYTES_MAX;
-use crate::cut_part::CutPart;
-use crate::files::{FileRefusal, Step};
 use crate::index::cut_steps::{self, CollectedStep};
-use crate::name::RelPath;
-use crate::op::{Incoming, Outcome, Refusal};
-use crate::services::ServiceRecord;
 
 impl Namespace<'_, '_> {
     /// The outcome is `Nothing` for a part that is collected, and `Transacted` for one that completes its cut.

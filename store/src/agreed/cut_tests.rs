@@ -1,21 +1,20 @@
 //! Cuts take effect at one entry, or not at all.
 
-use pickbox_raft::core::ids::{Incarnation, Index as LogIndex, NodeId, Serial};
-use pickbox_raft::core::log::{Content, Payload, Proposal};
+use pickbox_raft_core::ids::{Incarnation, Index as LogIndex, NodeId, Serial};
+use pickbox_raft_core::log::{Content, Payload, Proposal};
+use pickbox_types::cut_part::{CutPart, first_part};
+use pickbox_types::cuts::CutMode;
+use pickbox_types::files::{FileRefusal, Step, Transaction};
+use pickbox_types::locks::LockOp;
+use pickbox_types::op::{Incoming, Op, Outcome, Refusal};
+use pickbox_types::pattern::Pattern;
+use pickbox_types::rules::{RuleChange, RuleKey, ServiceDefaults};
+use pickbox_types::services::{ServiceAction, ServiceChange, TurnReport};
 use proptest::prelude::*;
 
 use super::level::Level;
 use super::world::{World, directory, file, put, rel};
-use crate::cut_part::{CutPart, first_part};
-use crate::cuts::CutMode;
-use crate::files::{FileRefusal, Step, Transaction};
 use crate::index::{Cursor, EntryResult, Index};
-use crate::locks::LockOp;
-use crate::op::{Incoming, Op, Outcome, Refusal};
-use crate::pattern::Pattern;
-use crate::rules::RuleChange;
-use crate::rules::{RuleKey, ServiceDefaults};
-use crate::services::{ServiceAction, ServiceChange, TurnReport};
 
 const TOKEN: LogIndex = LogIndex::new(3);
 const MALFORMED: Outcome = Outcome::Refused(Refusal::Malformed);

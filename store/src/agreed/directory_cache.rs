@@ -5,11 +5,11 @@
 use std::sync::Arc;
 
 use foldhash::HashMap;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::FileId;
 
 use super::tree::Ancestry;
 use crate::index::IndexError;
-use crate::name::RelPath;
-use crate::record::FileId;
 
 /// Names in all paths and ancestries, from which on everything is forgotten.
 const NAMES_MAX: usize = 4_096;

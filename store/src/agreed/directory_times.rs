@@ -6,17 +6,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pickbox_types::name::RelPath;
+use pickbox_types::op::{Change, Op, Outcome, Parent};
+use pickbox_types::past::{ChangeDetails, ChangeHead, ChangeNote, ChangeRow, FileState};
+use pickbox_types::record::{Attributes, Body, FileId, Record};
+use pickbox_types::restoring::JobMark;
+use pickbox_types::time::Time;
+
 use super::content::NANOS_MAX;
 use super::level::Level;
 use super::namespace::Namespace;
 use crate::index::IndexError;
 use crate::index::change_rows::last_time_change;
-use crate::name::RelPath;
-use crate::op::{Change, Op, Outcome, Parent};
-use crate::past::{ChangeDetails, ChangeHead, ChangeNote, ChangeRow, FileState};
-use crate::record::{Attributes, Body, FileId, Record};
-use crate::restoring::JobMark;
-use crate::time::Time;
 
 impl Namespace<'_, '_> {
     /// Sets the time that a directory has in the origin's folder.

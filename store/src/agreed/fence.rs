@@ -5,13 +5,14 @@
 
 use std::sync::Arc;
 
+use pickbox_types::files::FileRefusal;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::{Body, FileId};
+use pickbox_types::rules::{Assignment, RuleChange, RuleRefusal, RuleSet};
+use pickbox_types::writers::{Fence, Fences, Reach, Writer};
+
 use super::{Namespace, Stop, Touched};
-use crate::files::FileRefusal;
 use crate::index::IndexError;
-use crate::name::RelPath;
-use crate::record::{Body, FileId};
-use crate::rules::{Assignment, RuleChange, RuleRefusal, RuleSet};
-use crate::writers::{Fence, Fences, Reach, Writer};
 
 impl Namespace<'_, '_> {
     /// The name of the origin as a writer.

@@ -4,10 +4,11 @@
 //! another host, the index would stage the reverse of the commit. So each version has the fingerprint of what it
 //! stages as its mark, and only versions that stage different things can be in conflict.
 
+use pickbox_types::op::{Incoming, Note, Outcome};
+use pickbox_types::record::{Body, FileId, Record, VersionVector};
+
 use super::namespace::Namespace;
 use crate::index::IndexError;
-use crate::op::{Incoming, Note, Outcome};
-use crate::record::{Body, FileId, Record, VersionVector};
 
 impl Namespace<'_, '_> {
     /// Applies a version of an index that is based on a former one. `None` if that is a conflict, or no index.

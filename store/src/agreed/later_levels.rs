@@ -1,11 +1,12 @@
 //! Tests of the rules that later levels change. The other rules are tested in `namespace_tests`.
 
+use pickbox_types::access_list::{AccessList, Lists, Principal};
+use pickbox_types::op::{Incoming, Keep, Op, Outcome};
+use pickbox_types::record::{Attributes, FileId};
+use pickbox_types::xattr::Xattrs;
+
 use super::level::Level;
 use super::world::*;
-use crate::access_list::{AccessList, Lists, Principal};
-use crate::op::{Incoming, Keep, Op, Outcome};
-use crate::record::{Attributes, FileId};
-use crate::xattr::Xattrs;
 
 /// A bare repository as `git init --bare` makes it, with a branch.
 fn push(world: &mut World, name: &str) -> FileId {
@@ -166,7 +167,7 @@ fn a_write_by_path_makes_directories_as_they_were() {
         world.done(1, delete(id, &world.version(id)));
     }
     world.put(2, "a/f", file("one"));
-    let make = transact(vec![crate::files::Step::MakeDirectory(rel("b"))]);
+    let make = transact(vec![pickbox_types::files::Step::MakeDirectory(rel("b"))]);
     assert_eq!(world.outcome(2, make), Outcome::Transacted);
     let mode = |path: &str| world.record(world.resolve(path)).attributes.mode;
     assert_eq!([mode("a"), mode("b")], [0o700, 0o755]);

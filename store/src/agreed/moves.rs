@@ -1,13 +1,14 @@
 //! Renames and moves. Name and parent are metadata, so the last change in the log wins.
 
+use pickbox_types::history_rows::Reason;
+use pickbox_types::name::Name;
+use pickbox_types::op::{Location, Outcome, Refusal};
+use pickbox_types::record::{Body, FileId, Record};
+
 use super::namespace::{Namespace, PendingMove, not_root};
 use super::parent::ParentPlan;
 use super::{Stop, refuse};
-use crate::history_rows::Reason;
 use crate::index::IndexError;
-use crate::name::Name;
-use crate::op::{Location, Outcome, Refusal};
-use crate::record::{Body, FileId, Record};
 
 impl Namespace<'_, '_> {
     pub(super) fn move_file(&mut self, id: FileId, to: &Location) -> Result<Outcome, Stop> {

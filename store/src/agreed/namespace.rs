@@ -2,32 +2,32 @@
 
 use std::sync::Arc;
 
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::alert_board::BoardChange;
+use pickbox_types::files::FileRefusal;
+use pickbox_types::history_rows::{
+    BY_TIME, HistoryFilter, HistoryKey, HistoryRow, PRUNE_ROWS_MAX, Reason, keys_of,
+};
+use pickbox_types::hook_roster::RosterChange;
+use pickbox_types::locks::{LockOp, Locks};
+use pickbox_types::mirrors::{MirrorChange, MirrorRefusal};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::op::{Change, Note, Op, Outcome, Refusal};
+use pickbox_types::record::{Body, FileId, Record};
+use pickbox_types::rules::RuleSet;
+use pickbox_types::services::TurnEnd;
+use pickbox_types::time::Time;
+use pickbox_types::writers::Fences;
+use redb::ReadableTable;
+
 use super::directory_cache::DirectoryCache;
 use super::level::{self, Level};
 use super::tree::{Ancestry, PathEntry, children, find, is_repository};
 use super::{ChangeContext, Effects, Stop, Touched};
-use crate::alert_board::BoardChange;
-use crate::files::FileRefusal;
-use crate::history_rows::{
-    BY_TIME, HistoryFilter, HistoryKey, HistoryRow, PRUNE_ROWS_MAX, Reason, keys_of,
-};
-use crate::hook_roster::RosterChange;
 use crate::index::IndexError;
 use crate::index::once_keys::claim_key;
 use crate::index::state::State;
 use crate::index::tables::{self, Tables};
-use crate::locks::{LockOp, Locks};
-use crate::mirrors::{MirrorChange, MirrorRefusal};
-use crate::name::{Name, RelPath};
-use crate::op::{Change, Note, Op, Outcome, Refusal};
-use crate::record::{Body, FileId, Record};
-use crate::rules::RuleSet;
-use crate::services::TurnEnd;
-use crate::time::Time;
-use crate::writers::Fences;
-
-use pickbox_raft::core::ids::NodeId;
-use redb::ReadableTable;
 
 /// A move whose name was taken. It is tried again at the end of the change.
 #[derive(Debug)]

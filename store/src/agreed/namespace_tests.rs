@@ -1,13 +1,14 @@
 //! One test for each rule of the namespace.
 
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::files::FileRefusal;
+use pickbox_types::history_rows::{HistoryFilter, Reason};
+use pickbox_types::name::{NAME_BYTES_MAX, Name, PATH_BYTES_MAX};
+use pickbox_types::op::{Keep, Location, Op, Outcome, PUT_BYTES_MAX, Parent, Refusal};
+use pickbox_types::record::{Body, FileId, VersionVector};
+use pickbox_types::time::Time;
+
 use super::world::*;
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
-use crate::files::FileRefusal;
-use crate::history_rows::{HistoryFilter, Reason};
-use crate::name::{NAME_BYTES_MAX, Name, PATH_BYTES_MAX};
-use crate::op::{Keep, Location, Op, Outcome, PUT_BYTES_MAX, Parent, Refusal};
-use crate::record::{Body, FileId, VersionVector};
-use crate::time::Time;
 
 fn contents_of(world: &World, path: &str) -> Vec<Body> {
     let rows = world.index.history(&HistoryFilter::Path(&rel(path)), None, 100).unwrap();
@@ -138,7 +139,10 @@ fn what_an_operation_did_not_change_stays_as_the_log_has_it() {
         let version = world.version(id);
         let chmod = Op::Attributes {
             id,
-            attributes: crate::record::Attributes { mtime: Time::default(), ..attributes(0o600) },
+            attributes: pickbox_types::record::Attributes {
+                mtime: Time::default(),
+                ..attributes(0o600)
+            },
             keep: Keep::MTIME,
         };
         let mut edit = replace(id, &version, "f", file("edited"));
@@ -515,7 +519,7 @@ fn attributes_are_masked_and_the_last_wins() {
     }
     assert_eq!(world.record(f).attributes.mode, 0o777, "no set-id bits on files");
     assert_eq!(world.record(d).attributes.mode, 0o3777, "shared folders live on setgid");
-    assert_eq!(world.record(d).attributes.mtime, crate::time::Time::default());
+    assert_eq!(world.record(d).attributes.mtime, pickbox_types::time::Time::default());
     assert_eq!(world.version(f), version, "mode is no content");
     let gone = FileId { ordinal: 9, ..f };
     let late = Op::Attributes { id: gone, attributes: attributes(0o600), keep: Keep::NOTHING };

@@ -1,11 +1,12 @@
 //! Finds the directory for a new or moved file, or makes it again.
 
+use pickbox_types::name::{Name, PATH_BYTES_MAX, RelPath};
+use pickbox_types::op::{Location, Outcome, Parent, Refusal};
+use pickbox_types::record::{Attributes, Body, FileId, Record, VersionVector};
+
 use super::namespace::Namespace;
 use super::{Stop, refuse};
 use crate::index::IndexError;
-use crate::name::{Name, PATH_BYTES_MAX, RelPath};
-use crate::op::{Location, Outcome, Parent, Refusal};
-use crate::record::{Attributes, Body, FileId, Record, VersionVector};
 
 /// What to do if a file or symlink stands where a directory is needed.
 #[derive(Clone, Copy, Debug)]

@@ -3,21 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::kept_cuts::{MassChange, ServiceKey};
+use pickbox_types::name::RelPath;
+use pickbox_types::op::{Op, Outcome};
+use pickbox_types::past::{
+    At, ChangeOrder, ChangeQuery, ChangeRow, ChangeScope, Depth, FileState, PastRefusal, TreeQuery,
+};
+use pickbox_types::record::{Body, FileId};
+use pickbox_types::snapshots::SnapshotChange;
 use proptest::prelude::*;
 
 use super::level::Level;
 use super::properties::{Past, cases, exported, imported, steps};
 use super::world::*;
 use crate::index::Index;
-use crate::kept_cuts::{MassChange, ServiceKey};
-use crate::name::RelPath;
-use crate::op::{Op, Outcome};
-use crate::past::{
-    At, ChangeOrder, ChangeQuery, ChangeRow, ChangeScope, Depth, FileState, PastRefusal, TreeQuery,
-};
-use crate::record::{Body, FileId};
-use crate::snapshots::SnapshotChange;
 
 type Tree = BTreeMap<RelPath, (FileId, FileState)>;
 

@@ -2,9 +2,10 @@
 
 use std::borrow::Cow;
 
+use pickbox_types::op::{CHANGE_BYTES_MAX, Change, OPS_MAX};
+
 use super::level::{self, Edition, Level, Version};
 use crate::compression::{compress, inflate};
-use crate::op::{CHANGE_BYTES_MAX, Change, OPS_MAX};
 
 /// The first byte of a payload at the first level.
 pub const PAYLOAD_FORMAT: u8 = 4;
@@ -38,7 +39,7 @@ impl std::error::Error for TooLarge {}
 /// # Errors
 /// Over [`CHANGE_BYTES_MAX`] or [`OPS_MAX`].
 pub fn encode(change: &Change, level: Level) -> Result<Vec<u8>, TooLarge> {
-    let asked = change.ops.iter().map(crate::op::Op::level).max().unwrap_or_default();
+    let asked = change.ops.iter().map(pickbox_types::op::Op::level).max().unwrap_or_default();
     let mut bytes = match level::edition(level.max(asked)) {
         Some(Edition {
             payload: VERSIONED_FORMAT, since: Version(major, minor, patch), ..
@@ -137,16 +138,17 @@ pub fn decode(bytes: &[u8]) -> Option<Change> {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_raft_core::ids::{Index, NodeId};
+    use pickbox_types::files::{Check, Expect, Step, Transaction};
+    use pickbox_types::name::{Name, RelPath};
+    use pickbox_types::op::{Keep, Location, Op, Parent};
+    use pickbox_types::owner::{Account, Owner};
+    use pickbox_types::record::{Attributes, FileId, VersionVector};
+    use pickbox_types::xattr::Xattrs;
+
     use super::*;
     use crate::agreed::world::{at, attributes, create, file, rel, remove, transact};
     use crate::contents::chunks::tests::noise;
-    use crate::files::{Check, Expect, Step, Transaction};
-    use crate::name::{Name, RelPath};
-    use crate::op::{Keep, Location, Op, Parent};
-    use crate::owner::{Account, Owner};
-    use crate::record::{Attributes, FileId, VersionVector};
-    use crate::xattr::Xattrs;
-    use pickbox_raft::core::ids::{Index, NodeId};
 
     /// docs/internals/format.md: these bytes are in logs; they may never mean anything else.
     #[test]

@@ -2,23 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_raft::core::ids::Index as LogIndex;
-use pickbox_raft::core::log::Entry;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::log::Entry;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::digest::Digest;
+use pickbox_types::files::Step;
+use pickbox_types::locks::LockOp;
+use pickbox_types::name::RelPath;
+use pickbox_types::op::{Keep, Location, Op, Outcome, Parent, SeenVersion, Take};
+use pickbox_types::pattern::Pattern;
+use pickbox_types::record::{Body, FileId, Record, VersionVector};
+use pickbox_types::rules::RuleChange;
 use proptest::prelude::*;
 
 use super::level::{self, Level};
 use super::world::*;
 use super::{Effects, Touched};
-use crate::content_id::ContentId;
-use crate::digest::Digest;
-use crate::files::Step;
 use crate::index::{Cursor, EntryResult, Index, recompute};
-use crate::locks::LockOp;
-use crate::name::RelPath;
-use crate::op::{Keep, Location, Op, Outcome, Parent, SeenVersion, Take};
-use crate::pattern::Pattern;
-use crate::record::{Body, FileId, Record, VersionVector};
-use crate::rules::RuleChange;
 
 /// A random step. Its small numbers are looked up in the world as it is at that time.
 #[derive(Clone, Debug)]
@@ -198,13 +198,14 @@ impl Past {
         }
         self.ids.sort();
         self.ids.dedup();
-        let contents = effects.pruned.iter().filter_map(crate::history_rows::HistoryRow::content);
+        let contents =
+            effects.pruned.iter().filter_map(pickbox_types::history_rows::HistoryRow::content);
         self.pruned.extend(contents);
         effects
     }
 }
 
-fn content(what: usize) -> crate::op::Incoming {
+fn content(what: usize) -> pickbox_types::op::Incoming {
     match what {
         6 => directory(),
         7 => symlink("a"),
@@ -213,7 +214,7 @@ fn content(what: usize) -> crate::op::Incoming {
     }
 }
 
-fn content_of(new: &crate::op::Incoming) -> Option<ContentId> {
+fn content_of(new: &pickbox_types::op::Incoming) -> Option<ContentId> {
     match new.body {
         Body::File { content, .. } => Some(content),
         _ => None,
@@ -271,7 +272,7 @@ fn check_nothing_lost(past: &Past) {
     for content in past.taken.difference(&past.pruned) {
         let index = &past.world.index;
         let current = !index.holders_of_content(*content, 1).unwrap().is_empty();
-        let of = crate::history_rows::HistoryFilter::Content(*content);
+        let of = pickbox_types::history_rows::HistoryFilter::Content(*content);
         let kept = !index.history(&of, None, 1).unwrap().is_empty();
         assert!(current || kept, "{content:?} is lost");
     }
@@ -482,7 +483,7 @@ proptest! {
         steps in steps(),
         turns in prop::collection::vec((any::<usize>(), any::<u8>()), 1..30),
     ) {
-        use pickbox_raft::core::log::{Content, Payload};
+        use pickbox_raft_core::log::{Content, Payload};
         let mut past = Past::new();
         for step in &steps {
             past.step(step);

@@ -3,13 +3,14 @@
 //! An example: a private directory is deleted while a file in it is edited on another node. The edit wins, and the
 //! directory comes back. It must have its former access rights, or other users could read what they never could.
 
+use pickbox_types::history_rows::HistoryFilter;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::{Attributes, Body};
+
 use super::level::Level;
 use super::namespace::Namespace;
 use super::parent::ParentPlan;
-use crate::history_rows::HistoryFilter;
 use crate::index::IndexError;
-use crate::name::RelPath;
-use crate::record::{Attributes, Body};
 
 /// The mode of a directory if no former one is known.
 const NEW_MODE: u16 = 0o755;

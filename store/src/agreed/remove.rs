@@ -1,11 +1,12 @@
 //! Deletions.
 
+use pickbox_types::history_rows::Reason;
+use pickbox_types::op::Outcome;
+use pickbox_types::record::{Body, FileId, Record, VersionVector};
+
 use super::Stop;
 use super::namespace::{Namespace, not_root};
-use crate::history_rows::Reason;
 use crate::index::IndexError;
-use crate::op::Outcome;
-use crate::record::{Body, FileId, Record, VersionVector};
 
 impl Namespace<'_, '_> {
     pub(super) fn delete(&mut self, id: FileId, base: &VersionVector) -> Result<Outcome, Stop> {

@@ -1,6 +1,6 @@
 //! Recognises git repositories by their entries (gitrepository-layout(5)), since a bare one may have any name.
 
-use crate::name::Name;
+use pickbox_types::name::Name;
 
 /// Whether a directory is a repository. `is_directory` says whether an entry is a directory; `None` if there is no such
 /// entry.

@@ -1,10 +1,11 @@
 //! Resolving a conflict as a user decided.
 
+use pickbox_types::op::{Incoming, Outcome, Refusal, SeenVersion, Take};
+use pickbox_types::record::{Body, FileId, Record};
+
 use super::namespace::Namespace;
 use super::{Stop, refuse};
 use crate::index::IndexError;
-use crate::op::{Incoming, Outcome, Refusal, SeenVersion, Take};
-use crate::record::{Body, FileId, Record};
 
 impl Namespace<'_, '_> {
     /// Ends the conflict of `file` and its `copy`, if both are still as the user saw them.

@@ -1,9 +1,10 @@
 //! Tests of conflicts that a user resolves.
 
+use pickbox_types::history_rows::{HistoryFilter, Reason};
+use pickbox_types::op::{Op, Outcome, Refusal, SeenVersion, Take};
+use pickbox_types::record::{Body, FileId};
+
 use super::world::*;
-use crate::history_rows::{HistoryFilter, Reason};
-use crate::op::{Op, Outcome, Refusal, SeenVersion, Take};
-use crate::record::{Body, FileId};
 
 fn resolve(world: &World, file: FileId, copy: FileId, take: Take) -> Op {
     let known = |id| SeenVersion { id, version: world.version(id) };

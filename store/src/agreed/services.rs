@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
-use super::level::Level;
-use super::namespace::Namespace;
-use crate::cuts::CutMode;
-use crate::op::Outcome;
-use crate::pattern::Pattern;
-use crate::rules::{Assignment, Rule, RuleChange, RuleKey, RuleRefusal, ServiceDefaults};
-use crate::services::{
+use pickbox_types::cuts::CutMode;
+use pickbox_types::op::Outcome;
+use pickbox_types::pattern::Pattern;
+use pickbox_types::rules::{Assignment, Rule, RuleChange, RuleKey, RuleRefusal, ServiceDefaults};
+use pickbox_types::services::{
     ServiceAction, ServiceChange, ServiceEntry, ServiceOrder, ServiceRecord, ServiceRefusal,
     TurnEnd, TurnReport,
 };
-use crate::writers::Writer;
+use pickbox_types::writers::Writer;
+
+use super::level::Level;
+use super::namespace::Namespace;
 
 impl Namespace<'_, '_> {
     /// The rules or the level have changed.

@@ -5,12 +5,13 @@
 //! its own attributes. The other one is merged into it. If that would lose a file or show one to more users, the other
 //! one becomes a conflict copy instead.
 
+use pickbox_types::op::{Incoming, Location, Outcome};
+use pickbox_types::record::{Body, FileId, Record};
+
 use super::Stop;
 use super::level::Level;
 use super::namespace::Namespace;
 use crate::index::IndexError;
-use crate::op::{Incoming, Location, Outcome};
-use crate::record::{Body, FileId, Record};
 
 /// The most entries that are checked to merge one directory into another.
 pub(crate) const MERGED_ENTRIES_MAX: usize = 4_096;

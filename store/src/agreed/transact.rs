@@ -4,15 +4,16 @@
 //! Each step works on the result of the steps before it. If one fails, the effects recorded so far say what there was
 //! before, and that is written back.
 
+use pickbox_types::files::{Check, Expect, FileRefusal, Step, Transaction};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::op::{Incoming, Keep, Outcome, PUT_BYTES_MAX, Refusal};
+use pickbox_types::record::{Body, FileId};
+use pickbox_types::restoring::{FileData, StateHash};
+
 use super::content::{check, with_kept_attributes};
 use super::namespace::Namespace;
 use super::recreated::new_attributes;
 use super::{Stop, refuse};
-use crate::files::{Check, Expect, FileRefusal, Step, Transaction};
-use crate::name::{Name, RelPath};
-use crate::op::{Incoming, Keep, Outcome, PUT_BYTES_MAX, Refusal};
-use crate::record::{Body, FileId};
-use crate::restoring::{FileData, StateHash};
 
 impl Namespace<'_, '_> {
     pub(super) fn transact(&mut self, asked: &Transaction<Incoming>) -> Result<Outcome, Stop> {

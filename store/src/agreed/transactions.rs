@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::files::{Check, Expect, FileRefusal, Step, Transaction};
+use pickbox_types::history_rows::HistoryFilter;
+use pickbox_types::name::RelPath;
+use pickbox_types::op::{Incoming, Op, Outcome, Refusal};
+use pickbox_types::record::Body;
 use proptest::prelude::*;
 
 use super::directory_cache::WALKS;
 use super::world::*;
-use crate::files::{Check, Expect, FileRefusal, Step, Transaction};
-use crate::history_rows::HistoryFilter;
 use crate::index::{Index, recompute};
-use crate::name::RelPath;
-use crate::op::{Incoming, Op, Outcome, Refusal};
-use crate::record::Body;
 
 fn write(path: &str, text: &str) -> Step<Incoming> {
     Step::Put { path: rel(path), content: file(text) }
@@ -168,7 +168,7 @@ fn a_check_holds_while_the_path_holds_what_was_seen() {
         Op::Attributes {
             id: world.resolve("d/f"),
             attributes: attributes(0o600),
-            keep: crate::op::Keep::NOTHING,
+            keep: pickbox_types::op::Keep::NOTHING,
         },
     );
     for expect in [seen, known] {

@@ -2,13 +2,13 @@
 
 use std::ops::Bound;
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::name::{Name, PATH_BYTES_MAX, RelPath};
+use pickbox_types::record::{Body, FileId, Record};
 use redb::ReadableTable;
 
 use crate::index::IndexError;
 use crate::index::tables::{PlaceKey, child, record};
-use crate::name::{Name, PATH_BYTES_MAX, RelPath};
-use crate::record::{Body, FileId, Record};
 
 /// A file and all directories above it.
 #[derive(Clone, Debug, Default)]

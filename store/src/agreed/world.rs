@@ -1,17 +1,17 @@
 //! Test helper: an index, and nodes that propose changes to it.
 
-use pickbox_raft::core::ids::{Incarnation, Index as LogIndex, NodeId, Serial, Term};
-use pickbox_raft::core::log::{Content, Entry, Payload, Proposal};
+use pickbox_raft_core::ids::{Incarnation, Index as LogIndex, NodeId, Serial, Term};
+use pickbox_raft_core::log::{Content, Entry, Payload, Proposal};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::{Step, Transaction};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::op::{Change, Incoming, Keep, Location, Op, Outcome, Parent};
+use pickbox_types::record::{Attributes, Body, FileId, Record, VersionVector};
+use pickbox_types::time::Time;
 
 use super::level::Level;
 use super::payload;
-use crate::content_id::ContentId;
-use crate::files::{Step, Transaction};
 use crate::index::{Applied, EntryResult, Index};
-use crate::name::{Name, RelPath};
-use crate::op::{Change, Incoming, Keep, Location, Op, Outcome, Parent};
-use crate::record::{Attributes, Body, FileId, Record, VersionVector};
-use crate::time::Time;
 
 /// The index, and the entries that made it.
 pub(crate) struct World {

@@ -3,13 +3,14 @@
 //! The index knows no SHA-256 for them. So a search reads the current patched files of the services, unless their sums are
 //! known. It finds an older version only if some request has computed its sum.
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::{FileAnswer, FileQuery};
+use pickbox_types::name::RelPath;
+use pickbox_types::past::{At, Depth, PastAnswer, PastQuery, TreeQuery};
+use pickbox_types::record::Body;
+use pickbox_types::requests::{Answer, Availability, Query, VersionLine};
+
 use super::Checksums;
-use crate::content_id::ContentId;
-use crate::files::{FileAnswer, FileQuery};
-use crate::name::RelPath;
-use crate::past::{At, Depth, PastAnswer, PastQuery, TreeQuery};
-use crate::record::Body;
-use crate::requests::{Answer, Availability, Query, VersionLine};
 
 impl Checksums {
     /// Adds the patched versions with the SHA-256 `sum` to the `lines` that the index has for it.

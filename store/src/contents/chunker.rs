@@ -6,11 +6,11 @@
 use std::io::{self, Read};
 
 use fastcdc::v2020::FastCDC;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::hasher::{ContentCheck, Hasher};
 
 use super::PIECE_BYTES_U64;
 use super::chunks::{CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, CHUNK_BYTES_NORMAL, Chunk};
-use crate::content_id::ContentId;
-use crate::hasher::{ContentCheck, Hasher};
 
 /// A content that is being listed.
 #[derive(Debug)]

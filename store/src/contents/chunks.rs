@@ -6,11 +6,11 @@
 use std::ops::Range;
 use std::sync::LazyLock;
 
+use pickbox_types::hasher::Hasher;
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
 use super::PIECE_BYTES;
-use crate::hasher::Hasher;
 
 /// The shortest chunk, but for the last one of a content.
 pub const CHUNK_BYTES_MIN: usize = 32 * 1024;
@@ -162,10 +162,10 @@ pub(crate) fn page_at(chunks: &[Chunk], offset: u64) -> &[Chunk] {
 
 #[cfg(test)]
 pub(crate) mod tests {
+    use pickbox_types::content_id::ContentId;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::content_id::ContentId;
     use crate::contents::chunker::Chunker;
 
     /// Bytes that neither repeat nor compress.

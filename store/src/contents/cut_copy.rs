@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::folder::{Dir, File, FolderError};
-use crate::name::Name;
+use pickbox_fs::{Dir, File, FolderError};
+use pickbox_types::name::Name;
 
 /// The copy of a file of a cut.
 #[derive(Clone, Debug)]

@@ -2,10 +2,11 @@
 
 use std::io;
 
+use pickbox_fs::File;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::hasher::{ContentCheck, Digest, Hasher};
+
 use super::PIECE_BYTES;
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
-use crate::folder::File;
-use crate::hasher::{ContentCheck, Digest, Hasher};
 
 /// Whether a file has a content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

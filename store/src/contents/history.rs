@@ -34,6 +34,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crossbeam_channel::{Receiver, Sender, bounded};
+use pickbox_fs::{Dir, File, FolderError, Found, Properties, Space};
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::name::Name;
+use pickbox_types::owner::Ids;
+use pickbox_types::snapshots::NamedSnapshot;
+use pickbox_types::stat::{Kind, Stat};
+use pickbox_types::time::Time;
 use rustix::io::Errno;
 
 use self::durability::Syncs;
@@ -42,14 +49,8 @@ use self::origin::{Origin, Suspicion, ends_with_write};
 use self::packs::{PACKS_MAX, Packs};
 use self::room::Removable;
 use super::file_hash::check_file;
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
-use crate::folder::{Dir, File, FolderError, Found, Kind, Properties, Space, Stat};
 use crate::index::{Claims, IndexError, Reader};
-use crate::name::Name;
-use crate::owner::Ids;
 use crate::patches::PatchStore;
-use crate::snapshots::NamedSnapshot;
-use crate::time::Time;
 
 pub(crate) use self::durability::SyncRequest;
 pub use self::former_files::FormerFile;
@@ -58,7 +59,7 @@ pub use self::pack_format::reread_pack;
 pub use self::room::Allowance;
 pub(crate) use self::room::KEPT_FREE;
 pub use self::trimming::TrimError;
-pub use crate::thinning::HistorySize;
+pub use pickbox_types::thinning::HistorySize;
 
 /// The block size of most file systems: a file takes at least one block, and grows by blocks.
 const BLOCK_BYTES: u64 = 4096;

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use pickbox_fs::{Dir, File, Folder, FolderError};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::stat::Stat;
 use rustix::io::Errno;
 
 use super::PIECE_BYTES;
-use crate::folder::{Dir, File, Folder, FolderError, Stat};
-use crate::name::{Name, RelPath};
 use crate::sqlite::view::DatabaseView;
 
 /// An open file of the user, with the `stat` that the engine expects.

@@ -3,13 +3,13 @@
 //! A frame is one version byte and a postcard-encoded [`Message`]. In [`Message::Piece`], [`Message::Small`],
 //! [`Message::Chunks`] and [`Message::GetPatch`], raw bytes follow. See docs/internals/format.md.
 
-use pickbox_raft::core::ids::{Incarnation, Index};
+use pickbox_raft_core::ids::{Incarnation, Index};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::RelPath;
 use serde::{Deserialize, Serialize};
 
 use super::chunks::{Chunk, PAGE_CHUNKS_MAX, PageSummary, decode_page};
 use super::{PIECE_BYTES, SMALL_BATCH_BYTES, SMALL_BATCH_COUNT, Ticket};
-use crate::content_id::ContentId;
-use crate::name::RelPath;
 
 /// The version of this protocol.
 pub const VERSION: u8 = 1;

@@ -31,7 +31,7 @@
 //! - [`worker`]: the thread that connects them, and scrubs the disk.
 
 pub use self::chunker::list_chunks;
-pub use crate::hasher;
+pub use pickbox_types::hasher;
 pub mod chunk_index;
 mod chunker;
 pub mod chunks;
@@ -53,21 +53,22 @@ pub mod worker;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use pickbox_raft::core::ids::{Incarnation, Index, NodeId};
+use pickbox_raft_core::ids::{Incarnation, Index, NodeId};
 use pickbox_types::moment_scope::MomentScope;
 use serde::{Deserialize, Serialize};
 
 pub use self::cut_copy::CutCopy;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::scrub::{ScrubKind, ScrubReport};
+use pickbox_types::stat::Stat;
+use pickbox_types::time::Time;
+use pickbox_types::transfers::{Direction, TransferCounts};
+use pickbox_types::zones::{Zone, Zones};
+
 use self::message::{OfferId, OfferRefusal};
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
-use crate::folder::Stat;
 use crate::locate::LocalFile;
-use crate::name::{Name, RelPath};
 use crate::placed::LocalId;
-use crate::scrub::{ScrubKind, ScrubReport};
-use crate::time::Time;
-use crate::transfers::{Direction, TransferCounts};
-use crate::zones::{Zone, Zones};
 
 /// Bytes of one piece, at most.
 pub const PIECE_BYTES: usize = 1024 * 1024;
@@ -192,7 +193,7 @@ pub enum Reading {
     Database {
         /// How much it may disturb the programs.
         effort: CopyEffort,
-        /// For which directory the watcher is to report [its moment](crate::observation::Sighting::CopyMoment).
+        /// For which directory the watcher is to report [its moment](pickbox_types::observation::Sighting::CopyMoment).
         moment: Option<MomentScope>,
     },
 }

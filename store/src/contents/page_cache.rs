@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use crate::folder::File;
+use pickbox_fs::File;
 
 /// Bytes behind a pass that stay in the cache. The disk has this long to write them, and a smaller file stays whole.
 const KEPT_BYTES: u64 = 32 * 1024 * 1024;

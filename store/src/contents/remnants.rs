@@ -3,12 +3,14 @@
 
 use std::time::Duration;
 
+use pickbox_fs::{Dir, File, FolderError};
+use pickbox_types::name::Name;
+use pickbox_types::stat::Stat;
+
 use super::PULLS_ACTIVE_MAX;
 use super::chunks::Chunk;
 use super::live_file::slice_of;
 use super::machine::PullKey;
-use crate::folder::{Dir, File, FolderError, Stat};
-use crate::name::Name;
 
 /// How their names in staging begin.
 const PREFIX: &str = "t.rest.";

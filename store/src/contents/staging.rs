@@ -9,6 +9,9 @@
 
 use std::ops::Range;
 
+use pickbox_fs::{Dir, File, FolderError, free_bytes};
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::name::Name;
 use rustix::io::Errno;
 
 use super::file_hash::{CheckedFile, check_file};
@@ -16,9 +19,6 @@ use super::hasher::{Digest, Hasher};
 use super::live_file::copy;
 use super::machine::{PullFailure, PullKey};
 use super::{page_cache, remnants};
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
-use crate::folder::{Dir, File, FolderError, free_bytes};
-use crate::name::Name;
 
 /// Bytes that an incoming content must leave free. If it took the last ones, the node would pause because of a file
 /// that it cannot place anyway.
@@ -492,7 +492,7 @@ mod tests {
         use std::os::unix::fs::MetadataExt;
 
         let home = tempfile::tempdir().unwrap();
-        let folder = crate::folder::Folder::open(home.path()).unwrap();
+        let folder = pickbox_fs::Folder::open(home.path()).unwrap();
         let dir = folder.root();
         let pieces = 64;
         let size = u64::try_from(pieces * PIECE_BYTES).unwrap() + 5;
@@ -522,7 +522,7 @@ mod tests {
     #[test]
     fn a_content_gets_its_name_while_the_former_one_leaves() {
         let home = tempfile::tempdir().unwrap();
-        let folder = crate::folder::Folder::open(home.path()).unwrap();
+        let folder = pickbox_fs::Folder::open(home.path()).unwrap();
         let (dir, content) = (folder.root(), ContentId::of(b"same"));
         let staged = home.path().join(format!("c.{content}"));
         let count = 2_000;

@@ -1,8 +1,8 @@
 //! The connections to other nodes, as the content worker uses them.
 
 use pickbox_raft::bulk::{BulkError, BulkHandle};
-use pickbox_raft::core::ids::NodeId;
 use pickbox_raft::net::Protocol;
+use pickbox_raft_core::ids::NodeId;
 
 use super::message::Dialect;
 

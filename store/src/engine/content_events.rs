@@ -52,10 +52,11 @@ impl ContentEvents {
 mod tests {
     use std::iter::{from_fn, repeat_with};
 
+    use pickbox_types::content_id::ContentId;
+    use pickbox_types::transfers::TransferCounts;
+
     use super::*;
-    use crate::content_id::ContentId;
     use crate::contents::AdvancingOffers;
-    use crate::transfers::TransferCounts;
 
     fn fetched(number: usize) -> ContentEvent {
         ContentEvent::Fetched(ContentId::of(&number.to_le_bytes()))

@@ -6,8 +6,8 @@
 use std::collections::VecDeque;
 
 use pickbox_raft::api::Delivery;
-use pickbox_raft::core::limits::APPLY_BYTES_MAX;
-use pickbox_raft::core::log::{Content, Entry, Payload};
+use pickbox_raft_core::limits::APPLY_BYTES_MAX;
+use pickbox_raft_core::log::{Content, Entry, Payload};
 
 use crate::agreed::payload;
 
@@ -70,13 +70,13 @@ fn change_of(entry: &Entry) -> &[u8] {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_raft::core::ids::{Incarnation, Index, NodeId, Serial, Term};
-    use pickbox_raft::core::log::Proposal;
+    use pickbox_raft_core::ids::{Incarnation, Index, NodeId, Serial, Term};
+    use pickbox_raft_core::log::Proposal;
+    use pickbox_types::level::Level;
+    use pickbox_types::op::Change;
 
     use super::*;
-    use crate::agreed::level::Level;
     use crate::agreed::world::{file, put};
-    use crate::op::Change;
 
     #[test]
     fn compressed_entries_come_in_parts_and_before_the_next_delivery() {

@@ -2,10 +2,11 @@
 
 use std::fmt::Write;
 
+use pickbox_types::record::Record;
+
 use crate::engine::row_changes::in_short;
 use crate::engine::state::Engine;
 use crate::index::Reader;
-use crate::record::Record;
 
 /// Rows and records that are printed.
 const DUMPED_MAX: usize = 10_000;

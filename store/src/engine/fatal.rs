@@ -3,9 +3,9 @@
 use std::fmt;
 use std::io::ErrorKind;
 
+use pickbox_fs::FolderError;
 use rustix::io::Errno;
 
-use crate::folder::FolderError;
 use crate::index::IndexError;
 
 /// An error that ends the node.

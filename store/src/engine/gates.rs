@@ -18,7 +18,7 @@
 //! | `FolderMode`     |         |       | x     |        |       |      |         |       |       |       |
 //! | `NoLeader`       |         |       |       | x      |       |      |         |       |       |       |
 
-use crate::problem_kind::ProblemKind;
+use pickbox_types::problem_kind::ProblemKind;
 
 /// A state of the whole node that stops some of its work. If several hold, reports name the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

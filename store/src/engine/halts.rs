@@ -2,9 +2,10 @@
 //!
 //! Each fact stays with the part that owns it, so the gates are never out of date.
 
+use pickbox_types::requests::Answer;
+
 use crate::engine::disk::folder_identity::Standing;
 use crate::engine::gates::{Activity, Gates, Halt};
-use crate::engine::ports::Answer;
 use crate::engine::state::Engine;
 
 impl Engine {

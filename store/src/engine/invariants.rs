@@ -2,7 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::name::RelPath;
+use pickbox_types::reconcile::{Decision, reconcile};
+use pickbox_types::record::FileId;
+use pickbox_types::why::Reason;
 
 use crate::engine::clients::explain::PendingItem;
 use crate::engine::fatal::Fatal;
@@ -16,11 +20,7 @@ use crate::engine::row_view::Actual;
 use crate::engine::sightings::ignoring::exemption::Exemption;
 use crate::engine::standstill::Standstill;
 use crate::engine::state::Engine;
-use crate::name::RelPath;
 use crate::placed::{LocalId, Placed};
-use crate::reconcile::{Decision, reconcile};
-use crate::record::FileId;
-use crate::why::Reason;
 
 /// With more pending items or rows than this, they are not checked: that would take quadratic time.
 const CHECKED_MAX: usize = 64;

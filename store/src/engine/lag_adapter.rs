@@ -1,19 +1,19 @@
 //! Connects the measurements of [`lag`](super::lag) with the engine.
 
+use pickbox_types::cuts::CutStatus;
+use pickbox_types::name::RelPath;
+use pickbox_types::observation::OwnService;
+use pickbox_types::record::FileId;
 use pickbox_types::service_lag::{REPORT_VALID_MS, ServiceProgress};
 
 use crate::agreed::Touched;
-use crate::cuts::CutStatus;
 use crate::engine::clients::explain::PendingItem;
 use crate::engine::fatal::Fatal;
 use crate::engine::lag::{Carrier, LagView, Lags, Moment, Service};
 use crate::engine::pending::reason::Wait;
 use crate::engine::ports::{Outgoing, WatchRequest};
 use crate::engine::state::Engine;
-use crate::name::RelPath;
-use crate::observation::OwnService;
 use crate::placed::LocalId;
-use crate::record::FileId;
 
 impl Engine {
     pub(super) fn lag_moment(&self) -> Moment {

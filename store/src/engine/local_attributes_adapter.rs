@@ -1,17 +1,18 @@
 //! Connects the search of [`local_attributes`](super::local_attributes) with the engine, and reports what it finds.
 
 use crossbeam_channel::{Receiver, TryRecvError};
+use pickbox_fs::{Dir, Found, UserAttributes};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::requests::{Answer, Query};
+use pickbox_types::rules::{Rule, RuleKey, UnreplicatedAttributes};
+use pickbox_types::services::{AttributeFinding, ServiceAction, ServiceChange, ServiceOrder};
+use pickbox_types::stat::{Kind, Stat};
 
 use crate::agreed::Touched;
 use crate::engine::clock::TICK_MS;
 use crate::engine::fatal::Fatal;
 use crate::engine::local_attributes::{AttributeView, Child, LocalAttributes, Look};
 use crate::engine::state::Engine;
-use crate::folder::{Dir, Found, Kind, Stat, UserAttributes};
-use crate::name::{Name, RelPath};
-use crate::requests::{Answer, Query};
-use crate::rules::{Rule, RuleKey, UnreplicatedAttributes};
-use crate::services::{AttributeFinding, ServiceAction, ServiceChange, ServiceOrder};
 
 /// The pause after a report, which limits the entries that a busy service causes.
 const REPORT_PAUSE_MS: u64 = 1_000;

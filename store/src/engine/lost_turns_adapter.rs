@@ -1,17 +1,18 @@
 //! Connects [`lost_turns`](super::lost_turns) with the engine.
 
-use pickbox_raft::terminal::shell_word;
+use pickbox_fs::{FolderError, Found};
+use pickbox_support::terminal::shell_word;
 use pickbox_types::json_path;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::requests::Answer;
+use pickbox_types::services::{LostAction, LostReport, LostRequest, LostTurn, ServiceRecord};
+use pickbox_types::stat::{Kind, Stat};
 
 use super::disk::state_dir::DISCARDED;
 use super::fatal::Fatal;
 use super::lost_turns::{EntryFacts, EntryView, PLACE, TurnShelf};
 use super::row_view::is_unchanged;
 use super::state::Engine;
-use crate::folder::{FolderError, Found, Kind, Stat};
-use crate::name::{Name, RelPath};
-use crate::requests::Answer;
-use crate::services::{LostAction, LostReport, LostRequest, LostTurn, ServiceRecord};
 
 impl EntryView for Engine {
     fn facts(&mut self, path: &RelPath, stat: &Stat) -> Result<Option<EntryFacts>, Fatal> {

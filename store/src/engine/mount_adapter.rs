@@ -3,7 +3,11 @@
 use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt;
 
-use crate::content_id::ContentId;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::links::{StrayLink, follow};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::{Body, FileId};
+
 use crate::contents::history::FormerFile;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::displaced::kept_name;
@@ -13,10 +17,7 @@ use crate::engine::mounts::saves::{Save, notice, saved_name};
 use crate::engine::ports::WatchRequest;
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
-use crate::links::{StrayLink, follow};
-use crate::name::{Name, RelPath};
 use crate::placed::LocalId;
-use crate::record::{Body, FileId};
 
 /// The entries of a covered directory that are examined. Ignored ones leave the log, so the first few decide.
 const ENTRIES_MAX: usize = 64;

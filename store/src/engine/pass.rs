@@ -10,8 +10,9 @@
 
 use std::time::Duration;
 
+use pickbox_types::requests::Answer;
+
 use crate::engine::fatal::Fatal;
-use crate::engine::ports::Answer;
 use crate::engine::state::Engine;
 
 impl Engine {

@@ -1,6 +1,6 @@
 //! Messages between the engines of two nodes, on the content connections.
 
-use pickbox_raft::core::ids::LogPosition;
+use pickbox_raft_core::ids::LogPosition;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::cluster::comparison::StateDigest;

@@ -1,6 +1,6 @@
 //! Messages from and to the engines of other nodes.
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
 
 use crate::engine::cluster::peer_requests::PeerResponse;
 use crate::engine::fatal::Fatal;

@@ -3,12 +3,13 @@
 //! There may be a million rows, and nearly all of them equal their records. So records and rows are read in
 //! the order of the index, and only rows that differ are settled one by one ([`Engine::settle`]).
 
+use pickbox_types::record::{Body, FileId, Record};
+
 use crate::engine::disk::owners::census::Census;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::engine::uneven_rows::uneven_rows;
 use crate::placed::{LocalId, Placed, Tables};
-use crate::record::{Body, FileId, Record};
 
 /// Rows that are read together.
 const PAGE_ROWS: usize = 1024;

@@ -2,16 +2,16 @@
 
 use crossbeam_channel::{Receiver, Sender};
 use pickbox_raft::api::{Command, Delivery};
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::node_status::NodeStatus;
+use pickbox_types::observation::Sighting;
 
 use crate::contents::{ContentCommand, ContentEvent};
-use crate::node_status::NodeStatus;
-use crate::observation::Sighting;
 use crate::syncer::{SyncDone, SyncJob};
 
-pub use crate::observation::WatchRequest;
-pub use crate::requests::*;
-pub use crate::status::{FolderCondition, HoldLine, StoreStatus};
+pub use pickbox_types::observation::WatchRequest;
+pub use pickbox_types::requests::*;
+pub use pickbox_types::status::{FolderCondition, HoldLine, StoreStatus};
 
 /// A message from the engine.
 #[derive(Debug)]

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::hash::Hash;
 
 use foldhash::HashMap;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::op::CHANGE_BYTES_MAX;
 
-use crate::content_id::ContentId;
-use crate::op::CHANGE_BYTES_MAX;
 use crate::placed::LocalId;
 
 /// A set that keeps the order in which its members were added.

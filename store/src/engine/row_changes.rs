@@ -1,15 +1,17 @@
 //! Writes rows, and does what follows from each change in the other parts of the engine.
 
+use pickbox_fs::FolderError;
+use pickbox_types::name::{DEPTH_MAX, RelPath};
+use pickbox_types::record::{Attributes, FileId};
+use pickbox_types::stat::Kind;
+
 use crate::engine::fatal::{Fatal, is_full};
 use crate::engine::inbound::wait_reason::{Placing, WaitReason};
 use crate::engine::ports::WatchRequest;
 use crate::engine::rows::RowChange;
 use crate::engine::sightings::left_out::moved_below;
 use crate::engine::state::Engine;
-use crate::folder::{FolderError, Kind};
-use crate::name::{DEPTH_MAX, RelPath};
 use crate::placed::{LocalId, Placed};
-use crate::record::{Attributes, FileId};
 
 impl Engine {
     /// Writes or deletes a row. A deleted row that others are still below stays, without a file and a base, until the

@@ -1,14 +1,15 @@
 //! Short forms of what [`RowReader`] and the index answer.
 
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::reconcile::{Agreed, Place};
+use pickbox_types::record::{FileId, Record};
+use pickbox_types::stat::Stat;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::row_view::Actual;
 use crate::engine::rows::RowReader;
 use crate::engine::state::Engine;
-use crate::folder::Stat;
-use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed, Tables};
-use crate::reconcile::{Agreed, Place};
-use crate::record::{FileId, Record};
 
 impl Engine {
     pub(super) fn rows(&self) -> RowReader<'_> {

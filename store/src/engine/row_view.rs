@@ -1,11 +1,12 @@
 //! Values about rows: their actual state, their place in the log.
 
-use crate::folder::Stat;
-use crate::owner::OwnerRule;
+use pickbox_types::owner::OwnerRule;
+use pickbox_types::reconcile::{Agreed, Place, View};
+use pickbox_types::record::{Attributes, Body, Record};
+use pickbox_types::stat::Stat;
+use pickbox_types::time::Time;
+
 use crate::placed::{Placed, Seen, mode_and_time};
-use crate::reconcile::{Agreed, Place, View};
-use crate::record::{Attributes, Body, Record};
-use crate::time::Time;
 
 /// The actual state of a row's file or directory: the third picture.
 #[derive(Debug)]

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use crossbeam_channel::{Select, never, select_biased};
 use pickbox_raft::api::{Delivery, Role};
+use pickbox_types::name::RelPath;
+use pickbox_types::observation::{Hint, Observation, Question, Seen, Sighting};
 
 use crate::engine::clock::TICK_MS;
 use crate::engine::cluster::peer_codec;
@@ -20,8 +22,6 @@ use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::ports::{Channels, Event, Outgoing, Reached, Taken};
 use crate::engine::sightings::owed_walk::Walk;
 use crate::engine::state::Engine;
-use crate::name::RelPath;
-use crate::observation::{Hint, Observation, Question, Seen, Sighting};
 
 /// Events of one channel that are taken before those of the others.
 const EVENTS_PER_PASS: usize = 64;
@@ -52,7 +52,7 @@ impl Engine {
     }
 
     fn run_until_stop(&mut self, channels: &Channels) -> Result<(), Fatal> {
-        let start = pickbox_raft::clock::now();
+        let start = pickbox_support::clock::now();
         self.ask_to_open();
         let (mut woken_by, mut deliveries) = (None, Deliveries::default());
         let mut contents = ContentEvents::default();

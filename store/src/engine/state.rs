@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 
-use pickbox_raft::core::ids::{Incarnation, NodeId};
+use pickbox_raft_core::ids::{Incarnation, NodeId};
+use pickbox_types::content_id::ContentId;
 
 use crate::background::{Bell, DeferredJobs};
-use crate::content_id::ContentId;
 use crate::engine::clients::Clients;
 use crate::engine::clock::Clock;
 use crate::engine::cluster::{ClusterState, Metrics};

@@ -6,13 +6,14 @@ use std::num::NonZero;
 use std::ops::Range;
 use std::thread;
 
+use pickbox_types::owner::OwnerRule;
+use pickbox_types::reconcile::{Decision, Place, View, reconcile};
+use pickbox_types::record::{FileId, Record};
+
 use crate::engine::disk::owners::census::Census;
 use crate::engine::row_view::{agreed_version, without_owner};
 use crate::index::{IndexError, Reader, RecordLookup};
-use crate::owner::OwnerRule;
 use crate::placed::{LocalId, Placed, ReadTables};
-use crate::reconcile::{Decision, Place, View, reconcile};
-use crate::record::{FileId, Record};
 
 /// Rows for which a thread pays. Tests have few rows, and must see them shared too.
 const THREAD_ROWS_MIN: u64 = if cfg!(test) { 20 } else { 16_384 };

@@ -1,17 +1,16 @@
 //! Applying committed entries, one at a time. The agreed picture changes only here.
 
-use pickbox_raft::core::ids::{Incarnation, LogPosition, NodeId, Serial};
-use pickbox_raft::core::log::{Content, Entry, Payload, Proposal};
-use pickbox_raft::core::members::Members;
+use pickbox_raft_core::ids::{Incarnation, LogPosition, NodeId, Serial};
+use pickbox_raft_core::log::{Content, Entry, Payload, Proposal};
+use pickbox_raft_core::members::Members;
+use pickbox_types::level::Level;
+use pickbox_types::op::{Change, Op, Outcome};
+use pickbox_types::sessions::Verdict;
+use pickbox_types::turnover::Turnover;
 
 use super::error::IndexError;
 use super::{CHANGES_PER_COMMIT, Index, NO_TRANSACTION};
-use crate::agreed::level::Level;
-use crate::agreed::payload;
-use crate::agreed::{ChangeContext, Effects, Namespace};
-use crate::op::{Change, Op, Outcome};
-use crate::sessions::Verdict;
-use crate::turnover::Turnover;
+use crate::agreed::{ChangeContext, Effects, Namespace, payload};
 
 /// The result of one entry.
 #[derive(Clone, Debug, PartialEq)]

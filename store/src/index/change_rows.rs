@@ -4,18 +4,18 @@
 
 use std::ops::Bound;
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::history_rows::HistoryKey;
+use pickbox_types::level::Level;
+use pickbox_types::name::Name;
+use pickbox_types::past::{ChangeDetails, ChangeRow};
+use pickbox_types::record::{Body, FileId};
 use redb::ReadableTable;
 
 use super::error::IndexError;
 use super::state::State;
 use super::tables::{self, Tables};
-use crate::agreed::level::Level;
-use crate::content_id::ContentId;
-use crate::history_rows::HistoryKey;
-use crate::name::Name;
-use crate::past::{ChangeDetails, ChangeRow};
-use crate::record::{Body, FileId};
 
 /// Begins the keys by the content of the ended state. Only rows that a snapshot needed when they were written have one.
 pub(super) const BY_PIN: &[u8] = b"c";

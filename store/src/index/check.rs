@@ -1,13 +1,12 @@
 //! Recomputes the sums of the index, to compare them with the stored ones.
 
+use pickbox_types::digest::Digest;
+use pickbox_types::record::{FileId, Record};
 use redb::{ReadableTable, ReadableTableMetadata};
 
-use super::Index;
 use super::error::IndexError;
 use super::state::Counts;
-use super::tables;
-use crate::digest::Digest;
-use crate::record::{FileId, Record};
+use super::{Index, tables};
 
 /// The sums of all rows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -57,7 +56,7 @@ impl Index {
     }
 
     /// Pretends that this entry was applied last.
-    pub(crate) fn pretend(&mut self, position: pickbox_raft::core::ids::LogPosition) {
+    pub(crate) fn pretend(&mut self, position: pickbox_raft_core::ids::LogPosition) {
         self.state.position = position;
     }
 }

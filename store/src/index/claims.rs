@@ -4,7 +4,16 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::history_rows::{HistoryFilter, HistoryKey, HistoryRow, Reason};
+use pickbox_types::interim::{self, InterimVersion};
+use pickbox_types::kept_cuts::KeptCuts;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::PinnedContent;
+use pickbox_types::record::{Body, FileId, Record};
+use pickbox_types::services::{ServiceRecord, Services};
+use pickbox_types::snapshots::{NamedSnapshot, SnapshotSet};
 use redb::{ReadOnlyTable, TableError};
 
 use super::change_rows::{self, BY_PIN, row_key};
@@ -13,15 +22,6 @@ use super::past_pins::{PinRange, pins};
 use super::state::State;
 use super::tables::{self, LIVE, STATE};
 use super::{Reader, STATE_ROW};
-use crate::content_id::ContentId;
-use crate::history_rows::{HistoryFilter, HistoryKey, HistoryRow, Reason};
-use crate::interim::{self, InterimVersion};
-use crate::kept_cuts::KeptCuts;
-use crate::name::RelPath;
-use crate::past::PinnedContent;
-use crate::record::{Body, FileId, Record};
-use crate::services::{ServiceRecord, Services};
-use crate::snapshots::{NamedSnapshot, SnapshotSet};
 
 /// Current files, pins and rows that are looked at for one content.
 const HOLDERS_MAX: usize = 256;

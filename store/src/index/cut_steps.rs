@@ -1,17 +1,17 @@
 //! How the steps of unfinished cuts are stored: one row each, by the token of the turn and the place in the cut.
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::digest::Digest;
+use pickbox_types::files::Step;
+use pickbox_types::history_rows::HistoryKey;
+use pickbox_types::op::Incoming;
+use pickbox_types::services::{ServiceRecord, Turn};
 use redb::ReadableTable;
 use serde::{Deserialize, Serialize};
 
 use super::state::State;
 use super::tables::{self, Tables};
 use super::{Index, IndexError, NO_TRANSACTION};
-use crate::digest::Digest;
-use crate::files::Step;
-use crate::history_rows::HistoryKey;
-use crate::op::Incoming;
-use crate::services::{ServiceRecord, Turn};
 
 /// A step that waits for the last part of its cut.
 #[derive(Debug, Serialize, Deserialize)]

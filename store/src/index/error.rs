@@ -3,9 +3,10 @@
 use std::fmt;
 use std::io::ErrorKind;
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::level::Level;
 
-use crate::agreed::level::{self, EDITIONS, Level};
+use crate::agreed::level::{self, EDITIONS};
 
 /// The index failed. The content of an entry never causes this.
 #[derive(Debug)]

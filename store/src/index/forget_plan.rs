@@ -5,22 +5,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::forget::{FORGET_NAMED_MAX, ForgetReport, NamedFiles};
+use pickbox_types::history_rows::{HistoryFilter, HistoryKey, HistoryRow};
+use pickbox_types::level::Level;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::{ChangeRow, ForgottenFiles};
+use pickbox_types::record::{Body, FileId};
+use pickbox_types::snapshots::NamedSnapshot;
 use redb::ReadableTable;
 
-use super::Index;
 use super::change_rows::{
     self, BY_PIN, directory_prefix, pin_prefix, place_prefix, row_key, winner_prefix,
 };
 use super::error::IndexError;
-use super::tables;
-use crate::agreed::level::Level;
-use crate::content_id::ContentId;
-use crate::forget::{FORGET_NAMED_MAX, ForgetReport, NamedFiles};
-use crate::history_rows::{HistoryFilter, HistoryKey, HistoryRow};
-use crate::name::RelPath;
-use crate::past::{ChangeRow, ForgottenFiles};
-use crate::record::{Body, FileId};
-use crate::snapshots::NamedSnapshot;
+use super::{Index, tables};
 
 /// Rows of one file that are read at a time.
 const PAGE_ROWS: usize = 1_024;

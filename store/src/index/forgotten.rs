@@ -5,7 +5,10 @@
 
 use std::ops::Bound;
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::history_rows::{HistoryFilter, HistoryKey};
+use pickbox_types::name::RelPath;
 use redb::ReadableTable;
 use serde::{Deserialize, Serialize};
 
@@ -13,9 +16,6 @@ use super::change_rows::{KeyTable, end_of, row_key};
 use super::error::IndexError;
 use super::tables::{self, Tables};
 use super::{Index, NO_TRANSACTION};
-use crate::content_id::ContentId;
-use crate::history_rows::{HistoryFilter, HistoryKey};
-use crate::name::RelPath;
 
 /// Begins the keys by forgotten content, in the table of the keys of changes.
 const BY_FORGOTTEN: &[u8] = b"x";

@@ -6,7 +6,11 @@
 use std::fmt;
 use std::sync::Arc;
 
-use pickbox_raft::core::ids::LogPosition;
+use pickbox_raft_core::ids::LogPosition;
+use pickbox_types::history_rows::HistoryRow;
+use pickbox_types::level::Level;
+use pickbox_types::once::TakenKey;
+use pickbox_types::record::{FileId, Record};
 use redb::{ReadableTable, ReadableTableMetadata};
 
 use super::change_rows::{self, write_change};
@@ -18,13 +22,8 @@ use super::pages::{PAGE_BYTES_MAX, PAGE_FORMAT, PAGE_HEAD_BYTES, PAGE_MAGIC, Pag
 use super::state::State;
 use super::tables::{self, INCOMING, LIVE, Tables};
 use super::transaction::OpenTransaction;
-use super::validate;
-use super::{CHANGES_PER_COMMIT, Index};
-use crate::agreed::level::Level;
+use super::{CHANGES_PER_COMMIT, Index, validate};
 use crate::agreed::{write_history, write_row};
-use crate::history_rows::HistoryRow;
-use crate::once::TakenKey;
-use crate::record::{FileId, Record};
 
 /// Why a page or a state was refused: fetch it again, perhaps from another node.
 #[derive(Debug)]

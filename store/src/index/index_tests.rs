@@ -1,16 +1,16 @@
 //! Tests of entries, sessions, commits and pages.
 
-use pickbox_raft::core::ids::{Incarnation, Index as LogIndex, NodeId, Serial, Term};
-use pickbox_raft::core::log::{Content, Entry, Payload};
-use pickbox_raft::core::members::{Member, MemberRole, Members};
+use pickbox_raft_core::ids::{Incarnation, Index as LogIndex, NodeId, Serial, Term};
+use pickbox_raft_core::log::{Content, Entry, Payload};
+use pickbox_raft_core::members::{Member, MemberRole, Members};
+use pickbox_types::level::Level;
+use pickbox_types::op::{CHANGE_BYTES_MAX, Change, OPS_MAX, Op, Outcome};
+use pickbox_types::record::FileId;
 use redb::{ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition};
 
 use super::{Cursor, EntryResult, ImportError, Index, IndexError, Received};
-use crate::agreed::level::{self, Level};
-use crate::agreed::payload;
 use crate::agreed::world::*;
-use crate::op::{CHANGE_BYTES_MAX, Change, OPS_MAX, Op, Outcome};
-use crate::record::FileId;
+use crate::agreed::{level, payload};
 
 fn member(id: u64) -> Member {
     Member {
@@ -106,14 +106,14 @@ fn bytes_that_are_no_change_use_up_their_serial_and_do_nothing() {
 }
 
 fn rename_root() -> Op {
-    rename(crate::record::FileId::ROOT, "x")
+    rename(pickbox_types::record::FileId::ROOT, "x")
 }
 
 #[test]
 fn a_change_over_its_bounds_is_not_encoded() {
     let ops = vec![Op::PruneHistory { before_wall_ms: 0 }; OPS_MAX + 1];
     assert_eq!(payload::encode(&Change { wall_ms: 0, ops }, Level::FIRST), Err(payload::TooLarge));
-    let big = crate::op::Incoming { inline: Some(vec![0; CHANGE_BYTES_MAX]), ..file("") };
+    let big = pickbox_types::op::Incoming { inline: Some(vec![0; CHANGE_BYTES_MAX]), ..file("") };
     let ops = vec![create("f", big)];
     assert_eq!(payload::encode(&Change { wall_ms: 0, ops }, Level::FIRST), Err(payload::TooLarge));
 }

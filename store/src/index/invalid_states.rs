@@ -3,8 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft::core::ids::{Index as LogIndex, LogPosition, NodeId, Serial, Term};
-use pickbox_raft::core::members::Members;
+use pickbox_raft_core::ids::{Index as LogIndex, LogPosition, NodeId, Serial, Term};
+use pickbox_raft_core::members::Members;
+use pickbox_types::history_rows::{HistoryKey, HistoryRow};
+use pickbox_types::op::Incoming;
+use pickbox_types::record::{Attributes, FileId, LosingLine, Record, VersionVector};
+use pickbox_types::sessions::{Session, Sessions};
 use redb::ReadableTable;
 
 use super::state::State;
@@ -12,10 +16,6 @@ use super::tables::{LIVE, Tables};
 use super::{Cursor, ImportError, Index};
 use crate::agreed::world::*;
 use crate::agreed::{write_history, write_row};
-use crate::history_rows::{HistoryKey, HistoryRow};
-use crate::op::Incoming;
-use crate::record::{Attributes, FileId, LosingLine, Record, VersionVector};
-use crate::sessions::{Session, Sessions};
 
 /// Sends the state of a small world after `forge` changed it without a log entry.
 fn give(forge: impl FnOnce(&mut Forger<'_>)) -> Result<(), ImportError> {

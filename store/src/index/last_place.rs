@@ -1,12 +1,12 @@
 //! Where a file or directory is, or was when it was deleted.
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::history_rows::{HistoryFilter, HistoryKey};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::{Attributes, Body, FileId};
 
 use super::error::IndexError;
 use super::{Index, tables};
-use crate::history_rows::{HistoryFilter, HistoryKey};
-use crate::name::{Name, RelPath};
-use crate::record::{Attributes, Body, FileId};
 
 /// Names something that may have been deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,12 +1,12 @@
 //! How the keys of `pickbox once` are stored: one row each, and a key in `agreed.change_keys` to find it by its end.
 
+use pickbox_types::files::FileRefusal;
+use pickbox_types::once::{ENDED_KEY_KEPT_MS, KEYS_MAX, KeyClaim, KeyHash, TakenKey};
+use pickbox_types::op::Outcome;
 use redb::{ReadableTable, ReadableTableMetadata};
 
 use super::error::IndexError;
 use super::tables::{self, Tables};
-use crate::files::FileRefusal;
-use crate::once::{ENDED_KEY_KEPT_MS, KEYS_MAX, KeyClaim, KeyHash, TakenKey};
-use crate::op::Outcome;
 
 /// Begins the keys by the time at which a row ends.
 const BY_END: &[u8] = b"o";
@@ -73,11 +73,12 @@ fn erase(tables: &mut Tables<'_>, end_key: &[u8]) -> Result<(), IndexError> {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_types::level::Level;
+    use pickbox_types::op::Op;
+
     use super::*;
-    use crate::agreed::level::Level;
     use crate::agreed::world::World;
     use crate::index::{Cursor, Index};
-    use crate::op::Op;
 
     fn claim(key: u64, ticket: u64) -> KeyClaim {
         KeyClaim { key: KeyHash::of(&key.to_be_bytes()), ttl_ms: ENDED_KEY_KEPT_MS, ticket }

@@ -6,19 +6,20 @@
 
 use std::ops::{Bound, ControlFlow};
 
-use pickbox_raft::core::ids::LogPosition;
+use pickbox_raft_core::ids::LogPosition;
+use pickbox_types::alert_board::BOARD_BYTES_MAX;
+use pickbox_types::hook_roster::ROSTER_BYTES_MAX;
+use pickbox_types::kept_cuts::KEPT_CUTS_BYTES_MAX;
+use pickbox_types::mirrors::MIRRORS_BYTES_MAX;
+use pickbox_types::record::FileId;
+use pickbox_types::services::SERVICES_BYTES_MAX;
 use redb::{ReadTransaction, ReadableDatabase, TableDefinition};
 use serde::{Deserialize, Serialize};
 
 use super::error::IndexError;
+use super::state::State;
 use super::tables::{self, LIVE, STATE};
-use super::{Index, STATE_ROW, state::State};
-use crate::alert_board::BOARD_BYTES_MAX;
-use crate::hook_roster::ROSTER_BYTES_MAX;
-use crate::kept_cuts::KEPT_CUTS_BYTES_MAX;
-use crate::mirrors::MIRRORS_BYTES_MAX;
-use crate::record::FileId;
-use crate::services::SERVICES_BYTES_MAX;
+use super::{Index, STATE_ROW};
 
 /// Maximum size of a page.
 pub const PAGE_BYTES_MAX: usize = 1024 * 1024;

@@ -2,20 +2,20 @@
 
 use std::ops::{Bound, ControlFlow};
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::history_rows::HistoryKey;
+use pickbox_types::level::Level;
+use pickbox_types::past::{
+    At, ChangeHead, ChangeOrder, ChangeQuery, ChangeRow, ChangeScope, Moment, PastExtent,
+    PastRefusal,
+};
+use pickbox_types::snapshots::{SnapshotRefusal, SnapshotSet};
 use redb::ReadableTable;
 
 use super::Index;
 use super::change_rows::{self, BY_JOB, row_key};
 use super::error::IndexError;
 use super::past_times::OwnClock;
-use crate::agreed::level::Level;
-use crate::history_rows::HistoryKey;
-use crate::past::{
-    At, ChangeHead, ChangeOrder, ChangeQuery, ChangeRow, ChangeScope, Moment, PastExtent,
-    PastRefusal,
-};
-use crate::snapshots::{SnapshotRefusal, SnapshotSet};
 
 /// Most rows that one search looks at, so that it delays edits by a few milliseconds at most.
 pub(super) const LOOKED_MAX: usize = 8_000;

@@ -1,13 +1,13 @@
 //! What has been at a path, at any time that the change rows cover.
 
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::past::ChangeRow;
+use pickbox_types::record::{Body, FileId};
 use redb::ReadableTable;
 
 use super::Index;
 use super::change_rows::{self, end_of, place_prefix, row_key};
 use super::error::IndexError;
-use crate::name::{Name, RelPath};
-use crate::past::ChangeRow;
-use crate::record::{Body, FileId};
 
 /// Ended states that are read for one name in one directory, the newest first.
 const STATES_MAX: usize = 1_000;

@@ -2,6 +2,11 @@
 
 use std::ops::Bound;
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::history_rows::HistoryKey;
+use pickbox_types::past::PinnedContent;
+use pickbox_types::record::Body;
+use pickbox_types::snapshots::SnapshotSet;
 use redb::{ReadTransaction, TableError};
 
 use super::change_rows::{self, BY_PIN, KeyTable, RowTable, pin_prefix, row_key};
@@ -10,11 +15,6 @@ use super::forgotten::forgotten_at;
 use super::state::State;
 use super::tables::{LIVE, STATE};
 use super::{Index, Reader, STATE_ROW};
-use crate::content_id::ContentId;
-use crate::history_rows::HistoryKey;
-use crate::past::PinnedContent;
-use crate::record::Body;
-use crate::snapshots::SnapshotSet;
 
 /// Which pins to list.
 #[derive(Clone, Copy, Debug)]

@@ -4,15 +4,15 @@
 //! from before it. The clock of the node that is asked then decides, since the user read the time on that host. Between
 //! the clocks of two other hosts nothing can decide.
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::history_rows::HistoryKey;
+use pickbox_types::past::{PastExtent, PastRefusal};
 use redb::ReadableTable;
 
 use super::Index;
 use super::change_rows::{self, BY_TIME, end_of, row_key, time_prefix};
 use super::error::IndexError;
 use super::past::LOOKED_MAX;
-use crate::history_rows::HistoryKey;
-use crate::past::{PastExtent, PastRefusal};
 
 /// The node that is asked about a time.
 #[derive(Clone, Copy, Debug)]

@@ -4,22 +4,21 @@
 
 use std::ops::ControlFlow;
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::history_rows::HistoryKey;
+use pickbox_types::level::Level;
+use pickbox_types::name::{Name, PATH_BYTES_MAX, RelPath};
+use pickbox_types::past::{ChangeRow, Depth, FileState, TreeQuery};
+use pickbox_types::record::{Body, FileId};
+use pickbox_types::time::Time;
 use redb::ReadableTable;
 
-use super::Index;
 use super::change_rows::{
     self, directory_prefix, directory_time_prefix, end_of, place_prefix, row_key,
 };
 use super::error::IndexError;
-use super::tables;
-use crate::agreed::level::Level;
+use super::{Index, tables};
 use crate::agreed::tree;
-use crate::history_rows::HistoryKey;
-use crate::name::{Name, PATH_BYTES_MAX, RelPath};
-use crate::past::{ChangeRow, Depth, FileState, TreeQuery};
-use crate::record::{Body, FileId};
-use crate::time::Time;
 
 /// Most names that one page looks at. Names that a directory had only at other times count too.
 const LOOKED_MAX: usize = 4_000;

@@ -5,6 +5,10 @@ use std::fmt;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::history_rows::{BY_TIME, HistoryFilter, HistoryKey, HistoryRow};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::{FileId, Record};
 use redb::{
     AccessGuard, Database, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata,
     StorageError, TableError,
@@ -15,10 +19,6 @@ use super::cursor::TableCursor;
 use super::error::IndexError;
 use super::tables::{self, LIVE};
 use crate::agreed::tree;
-use crate::content_id::ContentId;
-use crate::history_rows::{BY_TIME, HistoryFilter, HistoryKey, HistoryRow};
-use crate::name::{Name, RelPath};
-use crate::record::{FileId, Record};
 
 /// Finds the record of a file.
 pub(crate) type RecordLookup<'t> = dyn FnMut(FileId) -> Result<Option<Record>, IndexError> + 't;

@@ -1,9 +1,9 @@
 //! The index in a file of a simulated volume, where kills and power outages affect it like any other file.
 
+use pickbox_fs::File;
 use redb::Database;
 
 use super::{Index, IndexError, Overflow};
-use crate::folder::File;
 use crate::redb_file::FileBackend;
 
 impl Index {

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use pickbox_types::op::{Location, Op, Parent};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::agreed::world::*;
 use crate::index::{Cursor, Index};
-use crate::op::{Location, Op, Parent};
 
 /// CPU time of this thread, without that of other work on the machine.
 fn cpu() -> Duration {

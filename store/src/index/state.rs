@@ -2,26 +2,27 @@
 
 use std::sync::Arc;
 
-use pickbox_raft::core::ids::{Index, LogPosition};
-use pickbox_raft::core::members::Members;
+use pickbox_raft_core::ids::{Index, LogPosition};
+use pickbox_raft_core::members::Members;
+use pickbox_types::alert_board::AlertBoard;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::digest::Digest;
+use pickbox_types::hook_roster::HookRoster;
+use pickbox_types::kept_cuts::KeptCuts;
+use pickbox_types::level::Level;
+use pickbox_types::locks::Locks;
+use pickbox_types::mirrors::MirrorSet;
+use pickbox_types::past::PastExtent;
+use pickbox_types::record::{Body, Record};
+use pickbox_types::rules::RuleSet;
+use pickbox_types::services::Services;
+use pickbox_types::sessions::Sessions;
+use pickbox_types::snapshots::SnapshotSet;
 use serde::{Deserialize, Serialize};
 
 use super::IndexError;
 use super::tables::{decode, encode};
-use crate::agreed::level::{self, EDITIONS, Level};
-use crate::alert_board::AlertBoard;
-use crate::content_id::ContentId;
-use crate::digest::Digest;
-use crate::hook_roster::HookRoster;
-use crate::kept_cuts::KeptCuts;
-use crate::locks::Locks;
-use crate::mirrors::MirrorSet;
-use crate::past::PastExtent;
-use crate::record::{Body, Record};
-use crate::rules::RuleSet;
-use crate::services::Services;
-use crate::sessions::Sessions;
-use crate::snapshots::SnapshotSet;
+use crate::agreed::level::{self, EDITIONS};
 
 /// The format of the rows until an entry first raises the level. The first release has it.
 const FIRST_FORMAT: u16 = 8;

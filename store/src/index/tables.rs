@@ -1,14 +1,14 @@
 //! The agreed tables, and the encoding of their rows.
 
+use pickbox_types::history_rows::{HistoryFilter, HistoryKey, HistoryRow};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::{Body, FileId, Record};
 use redb::{ReadableTable, Table, TableDefinition, WriteTransaction};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::error::IndexError;
 use crate::encoding;
-use crate::history_rows::{HistoryFilter, HistoryKey, HistoryRow};
-use crate::name::{Name, RelPath};
-use crate::record::{Body, FileId, Record};
 
 /// A directory and a name in it.
 pub(crate) type PlaceKey = (u128, &'static [u8]);

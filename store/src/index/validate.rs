@@ -5,8 +5,12 @@
 //! what the rest of the code relies on: ids and history keys that later entries do not use again, directories that form
 //! a tree, losing lines that have their copies, modes without set-id bits, and bounded rows.
 
-use pickbox_raft::core::ids::{Index, Term};
-use pickbox_raft::core::members::Members;
+use pickbox_raft_core::ids::{Index, Term};
+use pickbox_raft_core::members::Members;
+use pickbox_types::history_rows::HistoryRow;
+use pickbox_types::level::Level;
+use pickbox_types::past::{ChangeDetails, ChangeRow};
+use pickbox_types::record::{Body, FileId, Record};
 use redb::ReadableTable;
 
 use super::cut_steps::{self, CollectedStep};
@@ -15,11 +19,7 @@ use super::pages::ROW_BYTES_MAX;
 use super::state::State;
 use super::tables::{self, Tables};
 use crate::agreed::cut::is_step_of_cut;
-use crate::agreed::level::Level;
 use crate::agreed::{LOSING_LINES_MAX, is_normalized};
-use crate::history_rows::HistoryRow;
-use crate::past::{ChangeDetails, ChangeRow};
-use crate::record::{Body, FileId, Record};
 
 /// What a page adds to a row: its kind, its id and its length.
 const ROW_FRAME_BYTES: usize = 64;

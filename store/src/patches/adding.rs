@@ -1,16 +1,16 @@
 //! How versions come into the store: from a file of this host, or as the patch of another one.
 
+use pickbox_fs::{Dir, File, free_bytes};
 use pickbox_types::block_tree::{BLOCK_BYTES, Block};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::Name;
 
 use super::format::{Header, PatchReader, PatchWriter};
 use super::store::Hold;
 use super::tree::{BlockNumber, Leaf, blocks_in, offset_of};
 use super::{PATCHED_BYTES_MAX, PatchError, PatchStore, Tree};
-use crate::content_id::ContentId;
 use crate::contents::live_file::slice_of;
 use crate::contents::staging::fits;
-use crate::folder::{Dir, File, free_bytes};
-use crate::name::Name;
 
 /// A piece stays in the processor's cache between its read and its checksums.
 const PIECE_BLOCKS: usize = 64;

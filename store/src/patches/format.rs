@@ -2,14 +2,14 @@
 //!
 //! A frame lists the leaves of its blocks before their bytes, so a tree is read without those.
 
+use pickbox_fs::File;
 use pickbox_types::block_tree::{BLOCK_BYTES, Block};
+use pickbox_types::content_id::ContentId;
 use serde::{Deserialize, Serialize};
 
 use super::tree::{BlockNumber, Leaf, blocks_in};
 use super::{PATCHED_BYTES_MAX, PatchError};
 use crate::compression::{compress, inflate};
-use crate::content_id::ContentId;
-use crate::folder::File;
 
 const MAGIC: [u8; 8] = *b"pbxpat01";
 const HEADER_BYTES: usize = 96;

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::thinning::HistorySize;
+use pickbox_types::time::Time;
+
 use super::format::Header;
 use super::thinning::{Candidate, Need, plan};
 use super::{PatchError, PatchStore, Summary};
-use crate::content_id::ContentId;
-use crate::thinning::HistorySize;
-use crate::time::Time;
 
 /// A chain with a damaged patch waits for its repair so long after its last version came.
 const REPAIR_WAIT: Duration = Duration::from_hours(1);

@@ -34,8 +34,9 @@ pub use self::store::{Hold, PatchStore};
 pub use self::summary::Summary;
 pub(crate) use self::thinning::Need;
 pub(crate) use self::tree::Tree;
+use pickbox_fs::FolderError;
+
 use crate::contents::live_file::is_damage;
-use crate::folder::FolderError;
 
 /// The largest file that is patched. Its tree takes 400 MB of memory.
 pub const PATCHED_BYTES_MAX: u64 = 32 << 30;

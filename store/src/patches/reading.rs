@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use pickbox_fs::{Dir, File};
 use pickbox_types::block_tree::{BLOCK_BYTES, Block};
+use pickbox_types::content_id::ContentId;
 
 use super::adding::{each_block, require_room};
 use super::format::{Header, PatchReader, PatchWriter};
 use super::store::Chain;
 use super::tree::{BlockNumber, Leaf, blocks_in, offset_of};
 use super::{PatchError, PatchStore, Summary, Tree};
-use crate::content_id::ContentId;
 use crate::contents::live_file::slice_of;
-use crate::folder::{Dir, File};
 
 /// The blocks of a file that are compared with the tree whenever it is patched. A scrub cannot finish a busy file.
 const CHECKED_BLOCKS: usize = 16;

@@ -7,13 +7,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use pickbox_fs::{Dir, File, FolderError, Found};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::Name;
+use pickbox_types::thinning::HistorySize;
+
 use super::format::Header;
 use super::{PatchError, Tree};
-use crate::content_id::ContentId;
 use crate::contents::live_file::copy;
-use crate::folder::{Dir, File, FolderError, Found};
-use crate::name::Name;
-use crate::thinning::HistorySize;
 
 const DIRECTORY: &str = "patches";
 /// In a name, the former version of a patch from nothing.

@@ -1,10 +1,10 @@
 //! What a host tells a peer about a version that the peer may not know, in one message. The peer then sends only the
 //! blocks that differ from it.
 
+use pickbox_types::content_id::ContentId;
 use twox_hash::XxHash3_64;
 
 use super::tree::{BlockNumber, Tree};
-use crate::content_id::ContentId;
 
 /// The most checksums. A file of over 256 MiB has one for each *span* of several blocks.
 const SUMS_MAX: usize = 65_536;

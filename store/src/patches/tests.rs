@@ -3,17 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use pickbox_fs::simulated::FileSystem;
+use pickbox_fs::{Dir, File};
 use pickbox_types::block_tree::BLOCK_BYTES;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::hasher::Hasher;
+use pickbox_types::name::Name;
+use pickbox_types::thinning::HistorySize;
 use proptest::prelude::*;
 
 use super::*;
-use crate::content_id::ContentId;
 use crate::contents::chunks::tests::noise;
-use crate::folder::simulated::FileSystem;
-use crate::folder::{Dir, File};
-use crate::hasher::Hasher;
-use crate::name::Name;
-use crate::thinning::HistorySize;
 
 pub(crate) fn tree_id(bytes: &[u8]) -> ContentId {
     let mut hasher = Hasher::tree();

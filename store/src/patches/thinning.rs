@@ -7,9 +7,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::content_id::ContentId;
-use crate::interim::PERIOD_MS;
-use crate::thinning::HistorySize;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::interim::PERIOD_MS;
+use pickbox_types::thinning::HistorySize;
 
 /// Every version is kept for so long after its end, as room allows.
 const DENSE: Duration = Duration::from_hours(1);

@@ -3,10 +3,10 @@
 use std::sync::{Arc, OnceLock};
 
 use pickbox_types::block_tree::{self, BLOCK_BYTES, Block, GROUP_BLOCKS, Node};
+use pickbox_types::content_id::ContentId;
 use twox_hash::XxHash3_128;
 
 use super::leaves::Leaves;
-use crate::content_id::ContentId;
 
 /// The number of a block in its file.
 pub(crate) type BlockNumber = usize;

@@ -16,13 +16,12 @@
 
 use std::collections::BTreeMap;
 
+use pickbox_raft_core::ids::{Incarnation, Index as LogIndex, Serial};
+use pickbox_types::name::Name;
+use pickbox_types::record::{Attributes, Body};
 use serde::{Deserialize, Serialize};
 
-use pickbox_raft::core::ids::{Incarnation, Index as LogIndex, Serial};
-
 use super::{LocalId, Placed};
-use crate::name::Name;
-use crate::record::{Attributes, Body};
 
 /// The length and the checksum before a record's body.
 const HEADER_BYTES: usize = 8;
@@ -174,8 +173,9 @@ pub fn replay(bytes: &[u8]) -> Replay {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_types::name::Name;
+
     use super::*;
-    use crate::name::Name;
 
     fn row(name: &str) -> Placed {
         Placed {

@@ -18,15 +18,16 @@ use serde::{Deserialize, Serialize};
 pub use self::row_state::RowState;
 pub use tables::{ReadTables, Tables};
 
-use crate::access_list::RIGHTS;
-use crate::content_id::ContentId;
-use crate::folder::{Kind, ReplicatedAttributes, Stat, with_group};
-use crate::name::Name;
-use crate::owner::Owner;
-use crate::reconcile::Base;
-use crate::record::{Attributes, Body};
-use crate::time::Time;
-use crate::xattr::Xattrs;
+use pickbox_fs::{ReplicatedAttributes, with_group};
+use pickbox_types::access_list::RIGHTS;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::Name;
+use pickbox_types::owner::Owner;
+use pickbox_types::reconcile::Base;
+use pickbox_types::record::{Attributes, Body};
+use pickbox_types::stat::{Kind, Stat};
+use pickbox_types::time::Time;
+use pickbox_types::xattr::Xattrs;
 
 /// The number of a file, directory or symlink on this disk. It means nothing to other nodes.
 #[derive(

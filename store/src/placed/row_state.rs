@@ -1,8 +1,9 @@
 //! The states of a row. Its stored form has no field for them, so this is the one place that tells them apart.
 
+use pickbox_types::record::Body;
+use pickbox_types::stat::Kind;
+
 use super::{LocalId, Placed, Seen};
-use crate::folder::Kind;
-use crate::record::Body;
 
 /// What a row stands for. ARCHITECTURE.md has the transitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,6 +3,8 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use pickbox_types::name::Name;
+use pickbox_types::record::FileId;
 use redb::ReadableTable;
 
 use super::stored::{OpenPlaced, StoredTables};
@@ -10,8 +12,6 @@ use super::{LocalId, Placed, Seen};
 use crate::encoding;
 use crate::index::cache::{Changes, Schema, TableCache, store};
 use crate::index::error::IndexError;
-use crate::name::Name;
-use crate::record::FileId;
 
 /// The caches of all placed tables.
 #[derive(Default)]

@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
+use pickbox_types::name::{DEPTH_MAX, Name, RelPath};
+use pickbox_types::record::FileId;
+use pickbox_types::stat::Stat;
 use redb::{ReadableTable, ReadableTableMetadata};
 
 use super::schema::{
@@ -11,12 +14,9 @@ use super::schema::{
 };
 use super::stored::{FILES, ROWS};
 use super::{LocalId, Placed, Seen};
-use crate::folder::Stat;
 use crate::index::cache::CachedTable;
 use crate::index::cursor::TableCursor;
 use crate::index::{Index, IndexError, Reader};
-use crate::name::{DEPTH_MAX, Name, RelPath};
-use crate::record::FileId;
 
 /// The placed tables in the open transaction.
 #[derive(Debug)]

@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use pickbox_types::cuts::PAUSE_MAX_MS_DEFAULT;
+
 use super::COMPARED_PER_COPIED;
-use crate::cuts::PAUSE_MAX_MS_DEFAULT;
 
 /// The bytes that a pause compares in a microsecond, if they are cached.
 const COMPARED_BYTES_PER_US: u64 = 4_000;

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use pickbox_fs::{Dir, File, free_bytes};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::hasher::ContentCheck;
+use pickbox_types::name::Name;
+
 use super::secured::{Obstacle, StagedCopy};
-use crate::content_id::ContentId;
 use crate::contents::CutCopy;
 use crate::contents::live_file::slice_of;
 use crate::contents::staging::fits;
-use crate::folder::{Dir, File, free_bytes};
-use crate::hasher::ContentCheck;
-use crate::name::Name;
 use crate::patches::{Tree, each_block};
 
 /// A piece stays in the processor's cache between its read and its write.

@@ -1,8 +1,9 @@
 //! Secures SQLite databases. Their side files are not replicated, so a cut has what the next connection would make of them.
 
+use pickbox_types::cuts::open::IoMode;
+
 use super::secured::{Obstacle, Remainder, Secured, SecuredBytes, SecuredDatabase, Trust};
 use super::{FileOrder, Securer, Source};
-use crate::cuts::open::IoMode;
 use crate::sqlite::SideFile;
 use crate::sqlite::files::{DatabaseStamp, OpenDatabase, has_side_content, may_hide_writes};
 use crate::sqlite::paused::{Recovery, Stillness};

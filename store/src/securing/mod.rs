@@ -20,14 +20,16 @@ pub(crate) use self::copier::{COMPARED_PER_COPIED, Copier};
 use self::patching::Compared;
 pub(crate) use self::patching::PatchStart;
 pub(crate) use self::secured::{Obstacle, Secured, SecuredBytes, Trust};
+use pickbox_fs::lease::Lease;
+use pickbox_fs::{Dir, File, Folder};
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::cuts::WriteAccess;
+use pickbox_types::cuts::open::{IoMode, OpenFile};
+use pickbox_types::ignored::is_ignore_file;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::stat::Stat;
+
 use self::secured::{Remainder, StagedCopy, read_whole};
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
-use crate::cuts::WriteAccess;
-use crate::cuts::open::{IoMode, OpenFile};
-use crate::folder::{Dir, File, Folder, Stat};
-use crate::ignored::is_ignore_file;
-use crate::lease::Lease;
-use crate::name::{Name, RelPath};
 use crate::sqlite::files::may_hide_writes;
 use crate::sqlite::paused::Stillness;
 

@@ -5,11 +5,12 @@
 
 use std::sync::Arc;
 
+use pickbox_fs::File;
+use pickbox_types::content_id::ContentId;
+
 use super::secured::{Obstacle, Secured, SecuredBytes, StagedCopy};
 use super::{Copier, FileOrder, Method, Round, Securer};
-use crate::content_id::ContentId;
 use crate::contents::CutCopy;
-use crate::folder::File;
 use crate::patches::{ChangedBlocks, Hold, PatchError, PatchStore};
 
 /// What the patch of a file begins from.

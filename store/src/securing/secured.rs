@@ -3,17 +3,17 @@
 use std::io;
 use std::sync::Arc;
 
+use pickbox_fs::{Dir, File, FolderError};
+use pickbox_types::content_id::INLINE_BYTES_MAX;
+use pickbox_types::cuts::open::IoMode;
+use pickbox_types::stat::Stat;
 use rustix::io::Errno;
 
 use super::Copier;
 use super::patching::{MadePatch, PatchStart};
 use crate::background::Background;
-use crate::content_id::INLINE_BYTES_MAX;
-use crate::contents::CutCopy;
-use crate::contents::PIECE_BYTES;
 use crate::contents::live_file::slice_of;
-use crate::cuts::open::IoMode;
-use crate::folder::{Dir, File, FolderError, Stat};
+use crate::contents::{CutCopy, PIECE_BYTES};
 use crate::patches::ChangedBlocks;
 use crate::sqlite::files::DatabaseStamp;
 use crate::sqlite::paused::apply_side_file;
@@ -144,7 +144,7 @@ pub(crate) struct Secured {
     pub(crate) trust: Trust,
     /// Whether a process that the supervisor has not listed could write to it.
     pub(crate) has_other_writer: bool,
-    /// How any process could write to it when it was read. If one could, the file stays [in doubt](crate::cuts::doubts).
+    /// How any process could write to it when it was read. If one could, the file stays [in doubt](pickbox_types::cuts::doubts).
     pub(crate) writer: Option<IoMode>,
     /// A database is complete only with the side file that it has in the pause.
     pub(crate) database: Option<Box<SecuredDatabase>>,

@@ -3,15 +3,15 @@
 
 use std::io;
 
+use pickbox_fs::{Dir, File};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::hasher::Hasher;
 use pickbox_types::sqlite::succession::is_successor;
 use pickbox_types::sqlite::wal::{CommittedPages, WAL_HEADER_BYTES, WalHeader, WalScan};
 use pickbox_types::sqlite::{SideFile, lock_page, page_offset};
 
 use super::files::{DatabaseStamp, OpenDatabase};
 use super::journal::{page_count, read_padded, read_page};
-use crate::content_id::ContentId;
-use crate::folder::{Dir, File};
-use crate::hasher::Hasher;
 
 /// Bytes of a log that are read at a time. The largest frame fits.
 const PIECE_BYTES: usize = 1 << 20;

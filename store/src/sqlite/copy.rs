@@ -14,8 +14,11 @@
 
 use std::collections::BTreeSet;
 
+use pickbox_fs::{Dir, File};
+use pickbox_types::name::Name;
 use pickbox_types::sqlite::wal::{WAL_HEADER_BYTES, WalHeader, WalScan};
 use pickbox_types::sqlite::{DatabaseHeader, SideFile};
+use pickbox_types::stat::Stat;
 
 use super::files::{OpenDatabase, may_hide_writes};
 use super::journal_gate::JournalGate;
@@ -24,8 +27,6 @@ use super::view::DatabaseView;
 use super::wal_fold::WalFold;
 use crate::contents::CopyEffort;
 use crate::contents::live_file::{LiveFile, ReadError, slice_of};
-use crate::folder::{Dir, File, Stat};
-use crate::name::Name;
 
 /// Attempts in one step to find a moment between two transactions. Each takes some microseconds.
 const TRIES_PER_STEP: u32 = 256;
@@ -398,12 +399,12 @@ mod tests {
     use std::path::Path;
     use std::time::{Duration, SystemTime};
 
+    use pickbox_fs::Folder;
     use pickbox_types::sqlite::wal::example_wal;
     use pickbox_types::sqlite::{SHARED_LOCK, example_database};
     use proptest::prelude::*;
 
     use super::*;
-    use crate::folder::Folder;
 
     /// Copies a database of four pages with this log, two pages a step. `meanwhile` runs after the first step.
     fn copied(wal: &[u8], meanwhile: impl FnOnce(&Path)) -> Option<Vec<u8>> {

@@ -10,7 +10,10 @@ use std::io;
 use std::time::Duration;
 
 use crossbeam_channel::{RecvTimeoutError, bounded};
-use pickbox_raft::clock;
+use pickbox_fs::lease::Lease;
+use pickbox_fs::{Dir, File, FolderError};
+use pickbox_support::clock;
+use pickbox_types::name::Name;
 use pickbox_types::sqlite::wal::{WAL_HEADER_BYTES, WalHeader, WalWriter};
 use pickbox_types::sqlite::wal_index::{
     ATTEMPTED_OFFSET, INDEX_HEADERS_BYTES, MARKS_OFFSET, empty_headers, empty_marks,
@@ -19,15 +22,13 @@ use pickbox_types::sqlite::{
     PENDING_LOCK, RESERVED_LOCK, SHARED_LOCK, SideFile, WAL_ALL_READ_LOCKS, WAL_CHANGE_LOCKS,
     WAL_RECOVERY_LOCK, WAL_USE_LOCK, page_offset,
 };
+use pickbox_types::stat::Kind;
 
 use super::comparison::committed_pages;
 use super::files::{DatabaseStamp, OpenDatabase};
 use super::journal::{
     page_count, read_padded, read_page, roll_back, roll_back_abandoned, save_pages, stands_alone,
 };
-use crate::folder::{Dir, File, FolderError, Kind};
-use crate::lease::Lease;
-use crate::name::Name;
 
 /// The pause between two attempts to get a lock.
 const POLL: Duration = Duration::from_micros(500);

@@ -1,17 +1,17 @@
 //! An open database, and what the files beside it and their locks say about its programs.
 
+use pickbox_fs::lease::Lease;
+use pickbox_fs::{Dir, File, Folder, FolderError, Found, Properties, processes};
+use pickbox_types::name::{Name, RelPath};
 use pickbox_types::sqlite::state::{DatabaseState, Programs, SideContent};
 use pickbox_types::sqlite::{
     DatabaseHeader, MAGIC_BYTES, RESERVED_LOCK, SHARED_LOCK, SideFile, WAL_READ_LOCKS,
     WAL_USE_LOCK, WAL_WRITE_LOCK, has_database_size,
 };
+use pickbox_types::stat::{Kind, Stat};
+use pickbox_types::time::Time;
+use pickbox_types::xattr::Xattrs;
 use rustix::io::Errno;
-
-use crate::folder::{Dir, File, Folder, FolderError, Found, Kind, Properties, Stat, processes};
-use crate::lease::Lease;
-use crate::name::{Name, RelPath};
-use crate::time::Time;
-use crate::xattr::Xattrs;
 
 /// Two writes within this time can have the same modification time: twice the longest tick of the kernel.
 const TICK_MS: u64 = 20;
@@ -307,11 +307,11 @@ pub(crate) fn may_hide_writes(dir: &Dir, stat: &Stat) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_fs::simulated::FileSystem;
     use pickbox_types::sqlite::example_database;
     use pickbox_types::sqlite::wal::example_wal;
 
     use super::*;
-    use crate::folder::simulated::FileSystem;
 
     /// Each run of failing calls is tried, wherever it begins.
     #[test]

@@ -1,11 +1,11 @@
 //! A database that may leave its name, because no program has it open for writing.
 
+use pickbox_fs::lease::Lease;
+use pickbox_fs::{Dir, File, FolderError};
+use pickbox_types::name::Name;
 use pickbox_types::sqlite::{RESERVED_LOCK, SideFile};
 
 use super::files::{OpenDatabase, filled_wal, leased, look_beside};
-use crate::folder::{Dir, File, FolderError};
-use crate::lease::Lease;
-use crate::name::Name;
 
 /// A database that no program can open for writing until this is dropped, if this process may take leases. Such a
 /// program waits, and gets no error. Readers are not affected.

@@ -2,10 +2,9 @@
 
 use std::io;
 
+use pickbox_fs::File;
 use pickbox_types::sqlite::journal::{JOURNAL_HEADER_BYTES, JournalHeader, names_super_journal};
 use pickbox_types::sqlite::{MAGIC_BYTES, lock_page, page_offset};
-
-use crate::folder::File;
 
 /// Reads a page. What lies beyond the end of the file is zeros.
 pub(super) fn read_page(file: &File, number: u32, page_bytes: u32) -> io::Result<Vec<u8>> {
@@ -130,12 +129,12 @@ fn for_each_page(
 mod tests {
     use std::fs;
 
+    use pickbox_fs::Folder;
+    use pickbox_types::name::Name;
     use pickbox_types::sqlite::example_database;
+    use pickbox_types::time::Time;
 
     use super::*;
-    use crate::folder::Folder;
-    use crate::name::Name;
-    use crate::time::Time;
 
     /// Gitea exited inside a transaction during a move, and its former host then reported a change as set aside.
     #[test]

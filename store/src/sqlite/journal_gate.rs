@@ -4,11 +4,11 @@
 //! the database, and that call waits while another process has a read lease on the file (fcntl(2), "Leases"). If no
 //! journal exists, an empty one is put there. SQLite ignores an empty journal, and its next transaction deletes it.
 
+use pickbox_fs::{Dir, File, Properties};
+use pickbox_types::name::Name;
 use pickbox_types::sqlite::SideFile;
 
 use super::files::{create_journal, leased};
-use crate::folder::{Dir, File, Properties};
-use crate::name::Name;
 
 /// A gate that is open at first. It opens again when it is dropped, or when this process dies.
 #[derive(Debug)]

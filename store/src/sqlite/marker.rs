@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::folder::{Dir, File, FolderError};
-use crate::name::Name;
+use pickbox_fs::{Dir, File, FolderError};
+use pickbox_types::name::Name;
 
 /// A file in a watched directory. It is removed when it is dropped.
 #[derive(Debug)]

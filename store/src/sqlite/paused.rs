@@ -2,6 +2,8 @@
 
 use std::io;
 
+use pickbox_fs::{Dir, File, FolderError, Properties};
+use pickbox_types::name::Name;
 use pickbox_types::sqlite::SideFile;
 use pickbox_types::sqlite::wal::{WAL_HEADER_BYTES, WalHeader, WalScan};
 
@@ -11,8 +13,6 @@ use super::journal;
 use super::journal_gate::{JournalGate, remove_unused_journal};
 use super::wal_fold::WalFold;
 use crate::contents::PIECE_BYTES;
-use crate::folder::{Dir, File, FolderError, Properties};
-use crate::name::Name;
 
 /// Attempts to find a moment between two transactions or checkpoints. Each takes some microseconds.
 const TRIES_MAX: u32 = 16_384;

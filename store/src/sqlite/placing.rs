@@ -1,24 +1,24 @@
 //! Carries out the [table of states](pickbox_types::sqlite::state) for a change from another host. Members and mirrors
 //! both place databases through this.
 
-use std::fmt;
-use std::io;
 use std::time::Duration;
+use std::{fmt, io};
 
+use pickbox_fs::lease::Lease;
+use pickbox_fs::{Dir, File, Found};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::Name;
 use pickbox_types::sqlite::SideFile;
 use pickbox_types::sqlite::state::{
     Arrival, DatabaseState, Hindrance, PlacingStep, Programs, SideContent, TakingStep,
 };
+use pickbox_types::stat::Stat;
 
 use super::comparison::Comparison;
 use super::exclusive::{Exclusive, NotWritten, await_moment};
 use super::files::{DatabaseStamp, OpenDatabase, create_journal, is_empty};
 use super::held::HeldDatabase;
 use super::writing::LockedDatabase;
-use crate::content_id::ContentId;
-use crate::folder::{Dir, File, Found, Stat};
-use crate::lease::Lease;
-use crate::name::Name;
 
 /// For so long, a moment without any connection is awaited. A new file disturbs no reader, and a write may.
 const GRACE_MS: u64 = 300;

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use pickbox_fs::{Dir, File};
 use pickbox_types::sqlite::DatabaseHeader;
+use pickbox_types::stat::Stat;
 
 use super::files::OpenDatabase;
 use crate::contents::live_file::{ReadError, read_exact, slice_of};
-use crate::folder::{Dir, File, Stat};
 
 /// One such version. It holds no lock.
 #[derive(Debug)]

@@ -1,10 +1,10 @@
 //! Writes the committed pages of a write-ahead log into a copy of its database.
 
+use pickbox_fs::File;
 use pickbox_types::sqlite::wal::{CommittedPages, WalHeader, WalScan};
 
 use super::copy::{CopyFailure, unreadable};
 use crate::contents::live_file::read_exact;
-use crate::folder::File;
 
 /// The pages that the copy still lacks.
 #[derive(Debug)]

@@ -2,13 +2,15 @@
 
 use std::io;
 
+use pickbox_fs::{Dir, File, Properties};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::Name;
+use pickbox_types::stat::Stat;
+
 use super::comparison::Difference;
 use super::exclusive::{Exclusive, NotWritten};
 use super::journal::roll_back;
 use super::placing::DatabaseWait;
-use crate::content_id::ContentId;
-use crate::folder::{Dir, File, Properties, Stat};
-use crate::name::Name;
 
 /// A database whose connections wait, so that it can be given a new version.
 #[derive(Debug)]

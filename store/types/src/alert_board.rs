@@ -4,9 +4,9 @@
 
 use std::collections::BTreeSet;
 
+use pickbox_raft_core::ids::Index;
 use serde::{Deserialize, Serialize};
 
-use crate::files::Index;
 use crate::hook_status::is_hook_name;
 use crate::turnover::HostFate;
 

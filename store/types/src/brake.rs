@@ -9,7 +9,7 @@
 
 use std::fmt;
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
 use serde::{Deserialize, Serialize};
 
 use crate::breaker::Verdict;

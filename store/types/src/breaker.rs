@@ -200,7 +200,7 @@ fn count(number: usize) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_raft::core::ids::Index;
+    use pickbox_raft_core::ids::Index;
     use proptest::prelude::*;
 
     use super::*;

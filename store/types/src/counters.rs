@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft::histogram::Histogram;
+use pickbox_support::histogram::Histogram;
 
 use crate::cut_part::CutPart;
 use crate::files::{Step, Transaction};

@@ -1,8 +1,9 @@
 //! A [cut](crate::cuts) in the log. It takes effect at the entry of its last part, which is usually its only one.
 
+use pickbox_raft_core::ids::Index;
 use serde::{Deserialize, Serialize};
 
-use crate::files::{Index, Step};
+use crate::files::Step;
 use crate::name::RelPath;
 use crate::op::Incoming;
 

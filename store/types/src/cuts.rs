@@ -10,9 +10,9 @@ pub mod open;
 pub mod pace;
 pub mod plan;
 
+use pickbox_raft_core::ids::Index;
 use serde::{Deserialize, Serialize};
 
-use crate::files::Index;
 use crate::name::RelPath;
 
 /// The longest pause, unless the admin sets another or [cuts need more](limit).

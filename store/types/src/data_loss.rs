@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
 
 use crate::content_id::ContentId;
 use crate::record::FileId;

@@ -10,7 +10,7 @@
 
 use std::fmt;
 
-pub use pickbox_raft::core::ids::Index;
+pub use pickbox_raft_core::ids::Index;
 use serde::{Deserialize, Serialize};
 
 use crate::history_rows::{HistoryKey, Reason};

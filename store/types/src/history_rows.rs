@@ -1,7 +1,7 @@
 //! The list of displaced versions. It is agreed state, and only the log prunes it. The bytes are
 //! not agreed: each node keeps what it can.
 
-use pickbox_raft::core::ids::{Index, NodeId};
+use pickbox_raft_core::ids::{Index, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::content_id::ContentId;

@@ -18,9 +18,10 @@ use serde::{Deserialize, Serialize};
 pub use self::choice::{CutContents, contents_to_keep, room_for_cuts};
 pub use self::guard::{CutChanges, CutGuard, GoneFile, GuardTerms};
 pub use self::replacements::{Arrival, ArrivalSource, FileContent};
+use pickbox_raft_core::ids::Index;
+
 use crate::breaker::WINDOW_MS;
 use crate::content_id::ContentId;
-use crate::files::Index;
 use crate::interim::PERIOD_MS;
 use crate::name::RelPath;
 use crate::snapshots::{SnapshotName, SnapshotTime};

@@ -97,5 +97,3 @@ pub mod why;
 pub mod writers;
 pub mod xattr;
 pub mod zones;
-
-pub use pickbox_raft::terminal;

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
 use serde::{Deserialize, Serialize};
 
 use crate::files::{FileRefusal, LOCK_TTL_MS};

@@ -1,6 +1,6 @@
 //! How far each mirror is, as a node tells it to clients and to other nodes.
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
 use serde::{Deserialize, Serialize};
 
 use crate::hook_status::{HookState, HookStatus, HookTrigger};

@@ -6,8 +6,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use pickbox_raft::core::ids::{Fingerprint, Index, NodeId, TokenId};
-use pickbox_raft::identity::check_name;
+use pickbox_raft_core::ids::{Fingerprint, Index, NodeId, TokenId};
+use pickbox_support::host_name::is_host_name;
 use serde::{Deserialize, Serialize};
 
 use crate::hook_status::{self, HookStatus};
@@ -93,7 +93,7 @@ impl MirrorToken {
     fn is_sound(&self) -> bool {
         self.uses > 0
             && is_directory(&self.directory)
-            && self.name.as_deref().is_none_or(|name| check_name(name).is_ok())
+            && self.name.as_deref().is_none_or(is_host_name)
     }
 }
 
@@ -287,7 +287,9 @@ impl MirrorSet {
         key: Fingerprint,
         enrolled: Index,
     ) -> Result<(), MirrorRefusal> {
-        check_name(name).map_err(|_| MirrorRefusal::Invalid)?;
+        if !is_host_name(name) {
+            return Err(MirrorRefusal::Invalid);
+        }
         let place = self.position(name);
         let token = self.tokens.iter_mut().find(|known| known.public_key == *token);
         let token = token.ok_or(MirrorRefusal::NoToken)?;
@@ -306,7 +308,7 @@ impl MirrorSet {
     #[must_use]
     pub fn is_sound(&self) -> bool {
         let is_sound =
-            |mirror: &Mirror| check_name(&mirror.name).is_ok() && is_directory(&mirror.directory);
+            |mirror: &Mirror| is_host_name(&mirror.name) && is_directory(&mirror.directory);
         self.fits()
             && self.tokens.len() <= MIRROR_TOKENS_MAX
             && self.mirrors.is_sorted_by(|a, b| a.name < b.name)

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
 use serde::{Deserialize, Serialize};
 
 use crate::alert_board::BoardChange;

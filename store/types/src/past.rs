@@ -9,7 +9,7 @@
 
 use std::fmt;
 
-use pickbox_raft::core::ids::{Index, NodeId};
+use pickbox_raft_core::ids::{Index, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::content_id::ContentId;

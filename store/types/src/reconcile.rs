@@ -240,7 +240,7 @@ pub fn merged_attributes(agreed: &Attributes, base: &Attributes, actual: Attribu
 
 #[cfg(test)]
 mod tests {
-    use pickbox_raft::core::ids::{Index, NodeId};
+    use pickbox_raft_core::ids::{Index, NodeId};
     use proptest::prelude::*;
 
     use super::*;

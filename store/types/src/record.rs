@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use pickbox_raft::core::ids::{Index, NodeId};
+use pickbox_raft_core::ids::{Index, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::access_list::{Lists, RIGHTS};

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use pickbox_raft::core::ids::{Index, NodeId};
+use pickbox_raft_core::ids::{Index, NodeId};
 
 use crate::alert_board::{AlertBoard, BoardChange};
 use crate::content_id::ContentId;

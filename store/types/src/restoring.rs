@@ -1,6 +1,6 @@
 //! The parts of the transactions with which `pickbox restore` and `pickbox undo` take changes back.
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
 use serde::{Deserialize, Serialize};
 
 use crate::content_id::ContentId;

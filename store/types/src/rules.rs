@@ -6,7 +6,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
 use serde::{Deserialize, Serialize};
 
 use crate::level::Level;

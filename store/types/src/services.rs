@@ -17,9 +17,9 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use pickbox_raft_core::ids::Index;
 use serde::{Deserialize, Serialize};
 
-use crate::files::Index;
 use crate::level::Level;
 use crate::locks::Locks;
 use crate::name::RelPath;

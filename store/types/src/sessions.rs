@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft::core::ids::{Incarnation, NodeId, Serial};
-use pickbox_raft::core::log::{Payload, Proposal};
-use pickbox_raft::core::members::Members;
+use pickbox_raft_core::ids::{Incarnation, NodeId, Serial};
+use pickbox_raft_core::log::{Payload, Proposal};
+use pickbox_raft_core::members::Members;
 use serde::{Deserialize, Serialize};
 
 /// Number of closed incarnations remembered per node, so that a late copy of an opening entry
@@ -146,8 +146,9 @@ fn safe(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_raft_core::members::{Member, MemberRole};
+
     use super::*;
-    use pickbox_raft::core::members::{Member, MemberRole};
 
     fn proposal(incarnation: u64, serial: u64) -> Proposal {
         let payload = match serial {

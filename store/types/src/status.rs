@@ -1,6 +1,6 @@
 //! The status of the store.
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
 use serde::{Deserialize, Serialize};
 
 use crate::alarm::Alarm;

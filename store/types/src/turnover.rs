@@ -1,6 +1,6 @@
 //! What a change of the members means for the hooks and services that the cluster remembers under each name.
 
-use pickbox_raft::core::members::Members;
+use pickbox_raft_core::members::Members;
 
 /// A change of the members.
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +42,7 @@ impl Turnover<'_> {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_raft::core::ids::Fingerprint;
+    use pickbox_raft_core::ids::Fingerprint;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_raft::terminal::shell_word;
+use pickbox_support::terminal::shell_word;
 use serde::{Deserialize, Serialize};
 
 use crate::ignored::RuleRef;

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use super::copies::{release_space, tree};
 use super::figures::{Row, Sample};

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use super::figures::{Row, number};
 use super::floor;

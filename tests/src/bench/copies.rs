@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use pickbox_raft::clock;
-use pickbox_store::content_id::ContentId;
-use pickbox_store::hasher::Hasher;
+use pickbox_support::clock;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::hasher::Hasher;
 
 use super::bursts::Editor;
 use super::figures::{Row, Sample, number};

@@ -7,7 +7,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::time::Duration;
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use super::catch_up::await_rest;
 use super::figures::{Row, Sample, number};

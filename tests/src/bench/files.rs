@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use pickbox_admin::files::Terms;
 use pickbox_admin::files::client::Client;
 use pickbox_admin::node::Freshness;
-use pickbox_raft::clock;
-use pickbox_store::name::RelPath;
+use pickbox_support::clock;
+use pickbox_types::name::RelPath;
 
 use super::catch_up::await_rest;
 use super::etcd::{Etcd, EtcdClient};

@@ -8,8 +8,8 @@ use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use pickbox_raft::clock;
-use pickbox_store::content_id::ContentId;
+use pickbox_support::clock;
+use pickbox_types::content_id::ContentId;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::figures::{Sample, number};

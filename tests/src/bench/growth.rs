@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use super::catch_up::await_rest;
 use super::figures::{Row, number};

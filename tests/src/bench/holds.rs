@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use super::figures::Row;
 use super::start;

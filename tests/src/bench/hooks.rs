@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::Duration;
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use super::figures::{Row, Sample};
 use super::floor::EDIT_BYTES;

@@ -11,8 +11,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use pickbox_raft::clock;
-use pickbox_store::hasher::Hasher;
+use pickbox_support::clock;
+use pickbox_types::hasher::Hasher;
 
 use super::bursts::Editor;
 use super::copies::files_below;

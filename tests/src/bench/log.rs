@@ -10,13 +10,13 @@ use std::thread::JoinHandle;
 
 use crossbeam_channel::{Receiver, Sender, bounded, select, unbounded};
 use pickbox_raft::api::{Command, Delivery, Release};
-use pickbox_raft::core::ids::{ClusterId, LogPosition, Serial};
-use pickbox_raft::core::log::{Content, Payload, Proposal};
 use pickbox_raft::disk::RealDisk;
 use pickbox_raft::join::Seed;
 use pickbox_raft::keys::KeyRing;
 use pickbox_raft::net::{LocalNode, Runs};
 use pickbox_raft::{Handle, Options, Parts, Start, listen, open};
+use pickbox_raft_core::ids::{ClusterId, LogPosition, Serial};
+use pickbox_raft_core::log::{Content, Payload, Proposal};
 
 use super::puts::Put;
 

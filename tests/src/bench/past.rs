@@ -9,9 +9,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use pickbox_raft::clock;
-use pickbox_store::files::{Source, Step, Transaction};
-use pickbox_store::name::RelPath;
+use pickbox_support::clock;
+use pickbox_types::files::{Source, Step, Transaction};
+use pickbox_types::name::RelPath;
 
 use super::catch_up::await_rest;
 use super::figures::{Row, Sample, number};

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Barrier;
 use std::time::{Duration, Instant};
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use super::etcd::{Etcd, EtcdClient};
 use super::figures::{Row, Sample, number};

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, bounded};
 use inotify::{Inotify, WatchMask};
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use super::figures::Sample;
 use super::floor::{EDIT_BYTES, append, place, prepared_log};

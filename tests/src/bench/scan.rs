@@ -12,7 +12,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use super::figures::{Row, number};
 use crate::cluster::{Cluster, Daemon, LOOK_AGAIN, Place, Signal};

@@ -7,9 +7,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use pickbox_raft::clock;
-use pickbox_store::content_id::INLINE_BYTES_MAX;
-use pickbox_store::hasher::Hasher;
+use pickbox_support::clock;
+use pickbox_types::content_id::INLINE_BYTES_MAX;
+use pickbox_types::hasher::Hasher;
 
 use super::catch_up::await_rest;
 use super::figures::{Row, number};

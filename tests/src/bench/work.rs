@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use super::figures::{Row, Sample, number};
 use super::floor::{EDIT_BYTES, sync};
@@ -89,7 +89,7 @@ fn counters(cluster: &Cluster) -> [u64; 2] {
 /// Deletes the first files of [`latency`] in the same way, so far apart that they form no series.
 pub(super) fn deletions(cluster: &Cluster, count: usize, floor: &Sample) -> Row {
     let deletions = (0..count).map(|number| {
-        std::thread::sleep(Duration::from_millis(pickbox_store::series::PAUSE_MS) + PACE);
+        std::thread::sleep(Duration::from_millis(pickbox_types::series::PAUSE_MS) + PACE);
         edit(cluster, number, None)
     });
     let median = Sample::new(deletions.collect()).percentile(50);

@@ -4,7 +4,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use pickbox_tests::cluster::{Cluster, env_number};
 use pickbox_tests::sqlite_transactions::drawn::{self, Tally};
 use pickbox_tests::sqlite_transactions::steady::{self, BankCounts};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use serde_json::{Value, json};
 
 use super::{LOOK_AGAIN, PATIENCE};

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 pub use rustix::process::Signal;
 use rustix::process::{Pid, kill_process};
 

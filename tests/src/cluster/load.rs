@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use super::Door;
 

@@ -36,10 +36,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use pickbox_admin::StatusReport;
 use pickbox_admin::status::{MemberReport, MemberRole, Role};
-use pickbox_raft::clock;
-use pickbox_store::ignored::is_own;
-use pickbox_store::name::RelPath;
-use pickbox_store::problem_kind::ProblemKind;
+use pickbox_support::clock;
+use pickbox_types::ignored::is_own;
+use pickbox_types::name::RelPath;
+use pickbox_types::problem_kind::ProblemKind;
 
 pub use browser::Browser;
 pub use daemon::{Daemon, Signal, daemon_program, tool_program};

@@ -1,6 +1,6 @@
 //! What the harnesses ask of a cluster at rest.
 
-use pickbox_store::scrub::ScrubReport;
+use pickbox_types::scrub::ScrubReport;
 
 use super::{Cluster, LOOK_AGAIN};
 

@@ -8,7 +8,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use pickbox_store::hasher::Hasher;
+use pickbox_types::hasher::Hasher;
 
 use crate::attributes::in_words;
 

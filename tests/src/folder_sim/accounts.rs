@@ -1,10 +1,10 @@
 //! Accounts come, go and change their numbers on each host. The daemons are not root, so the accounts own files as
 //! groups, and are users in access lists.
 
-use pickbox_store::access_list::Principal;
-use pickbox_store::owner::Account;
-use pickbox_store::problem_kind::ProblemKind;
-use pickbox_store::record::{Attributes, Record};
+use pickbox_types::access_list::Principal;
+use pickbox_types::owner::Account;
+use pickbox_types::problem_kind::ProblemKind;
+use pickbox_types::record::{Attributes, Record};
 
 use super::features::Feature;
 use super::host::Host;

@@ -11,12 +11,12 @@ mod session;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use pickbox_raft::core::ids::{Index, NodeId};
-use pickbox_store::content_id::ContentId;
+use pickbox_raft_core::ids::{Index, NodeId};
 use pickbox_store::engine::Event;
-use pickbox_store::engine::ports::{Answer, Freshness, Query, Request};
-use pickbox_store::files::DraftId;
-use pickbox_store::name::RelPath;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::DraftId;
+use pickbox_types::name::RelPath;
+use pickbox_types::requests::{Answer, Freshness, Query, Request};
 
 use self::draws::Drawer;
 pub(super) use self::followers::KINDS as MIRROR_KINDS;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_store::record::Body;
+use pickbox_types::record::Body;
 
 use super::disk::bodies;
 use super::judge::is_within;

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::{Mutex, Weak};
 
-use pickbox_store::folder::simulated::{Call, FileSystem};
+use pickbox_fs::simulated::{Call, FileSystem};
 
 use super::UserChange;
 use super::people::{People, Shared, lock};

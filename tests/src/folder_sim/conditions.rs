@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use pickbox_store::agreed::level::{self, Level};
-use pickbox_store::breaker::HoldRule;
+use pickbox_store::agreed::level;
+use pickbox_types::breaker::HoldRule;
+use pickbox_types::level::Level;
+use pickbox_types::owner::OwnerRule;
 
 use super::features::{Feature, Features};
 use super::host::Host;
 use super::people::lock;
 use crate::raft_sim::Random;
-use pickbox_store::owner::OwnerRule;
 
 /// Of a thousand seeds, so many begin at a former level, and the others at the newest.
 const FORMER_LEVEL: u64 = 320;

@@ -1,15 +1,15 @@
 //! The trial of `snapshot create --copy`: a host loses its power as soon as it says that it has the copies.
 
-use pickbox_raft::core::ids::Index;
-use pickbox_store::content_id::ContentId;
+use pickbox_raft_core::ids::Index;
 use pickbox_store::contents::history::{HistoryObject, HistoryStore};
 use pickbox_store::engine::StateDir;
-use pickbox_store::engine::ports::Query;
-use pickbox_store::files::FileQuery;
-use pickbox_store::node_status::NodeStatus;
-use pickbox_store::past::PastQuery;
-use pickbox_store::record::Body;
-use pickbox_store::snapshots::{SnapshotChange, SnapshotName};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::FileQuery;
+use pickbox_types::node_status::NodeStatus;
+use pickbox_types::past::PastQuery;
+use pickbox_types::record::Body;
+use pickbox_types::requests::Query;
+use pickbox_types::snapshots::{SnapshotChange, SnapshotName};
 
 use super::replicated_log::length_at;
 use super::world::World;

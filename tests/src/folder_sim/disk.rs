@@ -3,11 +3,11 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use pickbox_store::content_id::ContentId;
-use pickbox_store::folder::Kind;
-use pickbox_store::folder::simulated::FileSystem;
-use pickbox_store::hasher::Hasher;
-use pickbox_store::record::Body;
+use pickbox_fs::simulated::FileSystem;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::hasher::Hasher;
+use pickbox_types::record::Body;
+use pickbox_types::stat::Kind;
 
 use super::services::attributes::UNREPLICATED;
 use super::services::replicated_bytes;

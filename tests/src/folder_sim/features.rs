@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_store::agreed::level::Level;
+use pickbox_types::level::Level;
 
 use crate::raft_sim::Random;
 

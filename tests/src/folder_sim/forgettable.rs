@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_store::content_id::ContentId;
-use pickbox_store::op::Op;
-use pickbox_store::record::FileId;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::op::Op;
+use pickbox_types::record::FileId;
 
 use super::judge::is_within;
 use super::replicated_log::{ReplicatedLog, content_of};

@@ -9,28 +9,27 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use pickbox_fs::simulated::FileSystem;
+use pickbox_fs::{Accounts, FakeNameService, Folder, FolderError};
 use pickbox_raft::api::{Command, Delivery, Role, RoleChange};
-use pickbox_raft::core::ids::{ClusterId, Incarnation, NodeId, ReadId, Term};
-use pickbox_raft::core::log::{Entry, Proposal};
+use pickbox_raft_core::ids::{ClusterId, Incarnation, NodeId, ReadId, Term};
+use pickbox_raft_core::log::{Entry, Proposal};
 use pickbox_store::agreed::level;
-use pickbox_store::breaker::HoldRule;
-use pickbox_store::content_id::ContentId;
 use pickbox_store::contents::history::HistoryStore;
 use pickbox_store::contents::worker::patch_exchange::PatchExchange;
-use pickbox_store::engine::ports::{
-    Answer, Freshness, Outgoing, Query, Request, StoreStatus, WatchRequest,
-};
+use pickbox_store::engine::ports::{Outgoing, StoreStatus, WatchRequest};
 use pickbox_store::engine::{
     Engine, EngineOptions, Event, ExistingFilesPolicy, Fatal, FolderRule, InvariantCheck, StateDir,
     open_index, peer_codec, set_aside,
 };
-use pickbox_store::folder::simulated::FileSystem;
-use pickbox_store::folder::{Accounts, FakeNameService, Folder, FolderError};
-use pickbox_store::name::RelPath;
-use pickbox_store::node_status::NodeStatus;
-use pickbox_store::observation::{Observation, Seen, Sighting};
-use pickbox_store::owner::OwnerRule;
 use pickbox_store::syncer::{self, SyncDone, SyncJob};
+use pickbox_types::breaker::HoldRule;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::RelPath;
+use pickbox_types::node_status::NodeStatus;
+use pickbox_types::observation::{Observation, Seen, Sighting};
+use pickbox_types::owner::OwnerRule;
+use pickbox_types::requests::{Answer, Freshness, Query, Request};
 use pickbox_watch::simulated::Steps;
 
 use self::patch_link::PatchLink;
@@ -209,7 +208,7 @@ impl Host {
             cluster: ClusterId([7; 16]),
             folder_rule: self.folder_rule,
             holds: self.holds,
-            brake: pickbox_store::brake::BrakeRule::default(),
+            brake: pickbox_types::brake::BrakeRule::default(),
             existing_files: self.existing_files,
             owners: self.owners,
             accounts: Accounts::with_service(Box::new(self.names.clone())),

@@ -1,8 +1,8 @@
 //! What the judges pass over because an ignore rule has covered it. Each use is counted.
 
-use pickbox_store::content_id::ContentId;
-use pickbox_store::name::RelPath;
-use pickbox_store::record::Body;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::Body;
 
 use super::host::Host;
 use super::ignored_paths::IgnoredPaths;

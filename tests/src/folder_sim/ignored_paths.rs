@@ -7,13 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-use pickbox_store::content_id::ContentId;
-use pickbox_store::folder::Kind;
-use pickbox_store::folder::simulated::FileSystem;
-use pickbox_store::ignored::{IGNORE_FILE, Ignored, Rules};
-use pickbox_store::name::RelPath;
-use pickbox_store::record::{Body, FileId};
-use pickbox_store::time::Time;
+use pickbox_fs::simulated::FileSystem;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::ignored::{IGNORE_FILE, Ignored, Rules};
+use pickbox_types::name::RelPath;
+use pickbox_types::record::{Body, FileId};
+use pickbox_types::stat::Kind;
+use pickbox_types::time::Time;
 
 use super::disk::hash;
 use super::judge::is_within;

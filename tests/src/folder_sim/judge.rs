@@ -5,9 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_store::content_id::ContentId;
-use pickbox_store::engine::ports::{FolderCondition, Partial, StoreStatus};
-use pickbox_store::record::Body;
+use pickbox_store::engine::ports::{FolderCondition, StoreStatus};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::record::Body;
+use pickbox_types::requests::Partial;
 
 use super::disk::bodies;
 use super::host::Host;

@@ -2,10 +2,10 @@
 //!
 //! Random seeds seldom meet one particular call, such as the one between an exchange and its note in the journal.
 
-use pickbox_store::content_id::ContentId;
-use pickbox_store::folder::simulated::FileSystem;
-use pickbox_store::owner::OwnerRule;
-use pickbox_store::record::Body;
+use pickbox_fs::simulated::FileSystem;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::owner::OwnerRule;
+use pickbox_types::record::Body;
 use rustix::io::Errno;
 
 use super::disk::bodies;

@@ -1,6 +1,6 @@
 //! Stories that end in a stated limit. Seeds meet them too seldom to show that the judges recognise them.
 
-use pickbox_store::content_id::ContentId;
+use pickbox_types::content_id::ContentId;
 
 use super::features::{Feature, Features};
 use super::kills::COMMIT_ROUNDS;

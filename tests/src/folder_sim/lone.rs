@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use pickbox_store::content_id::ContentId;
-use pickbox_store::folder::Kind;
-use pickbox_store::folder::simulated::FileSystem;
+use pickbox_fs::simulated::FileSystem;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::stat::Kind;
 use rustix::io::Errno;
 
 use super::adoption::original_of;

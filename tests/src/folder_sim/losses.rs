@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use pickbox_store::content_id::ContentId;
-use pickbox_store::history_rows::HistoryKey;
-use pickbox_store::op::Op;
-use pickbox_store::rules::{IgnoredFiles, RuleSet};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::history_rows::HistoryKey;
+use pickbox_types::op::Op;
+use pickbox_types::rules::{IgnoredFiles, RuleSet};
 
 use super::disk::bodies;
 use super::forgettable::forgettable;

@@ -1,9 +1,9 @@
 //! The steps of the daemons' parts, and of the log and the network between them.
 
-use pickbox_raft::core::log::Content;
-use pickbox_store::content_id::ContentId;
+use pickbox_raft_core::log::Content;
 use pickbox_store::engine::Event;
-use pickbox_store::op::Op;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::op::Op;
 
 use super::people::lock;
 use super::replicated_log::{carried, change_of, content_of};

@@ -1,9 +1,9 @@
 //! Hosts that join, lose their state, take over another one's, or are all that is left of the cluster.
 
 use pickbox_raft::api::Delivery;
-use pickbox_raft::core::ids::{LogPosition, NodeId, Term};
-use pickbox_raft::core::log::Content;
-use pickbox_raft::core::members::{Member, MemberRole, Members};
+use pickbox_raft_core::ids::{LogPosition, NodeId, Term};
+use pickbox_raft_core::log::Content;
+use pickbox_raft_core::members::{Member, MemberRole, Members};
 use pickbox_store::engine::{Event, ExistingFilesPolicy};
 
 use super::features::Feature;

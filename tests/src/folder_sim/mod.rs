@@ -2,7 +2,7 @@
 //!
 //! Each node has the real engine of `store` (with its index, journal, staging, quarantine and history)
 //! and the real watcher, over a file system in memory
-//! ([`FileSystem`](pickbox_store::folder::simulated::FileSystem)) with its own clock and inotify. The log
+//! ([`FileSystem`](pickbox_fs::simulated::FileSystem)) with its own clock and inotify. The log
 //! is one list that every node gets in order. One seed decides everything: what users do between any
 //! two calls of the daemon, which step of which machinery comes next, when a node is killed or loses its
 //! power, at which call. The same seed gives the same run.

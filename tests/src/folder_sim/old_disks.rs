@@ -1,8 +1,8 @@
 //! A host's data disk goes back in time, while the system disk with its index stays as it is.
 
+use pickbox_fs::simulated::{FileSystem, Image};
 use pickbox_store::engine::FolderRule;
-use pickbox_store::folder::Kind;
-use pickbox_store::folder::simulated::{FileSystem, Image};
+use pickbox_types::stat::Kind;
 use rustix::io::Errno;
 
 use super::people::{contents, lock};

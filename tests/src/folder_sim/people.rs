@@ -15,11 +15,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use pickbox_store::content_id::ContentId;
-use pickbox_store::folder::Kind;
-use pickbox_store::folder::Stat;
-use pickbox_store::folder::simulated::FileSystem;
-use pickbox_store::folder::simulated::user::Open;
+use pickbox_fs::simulated::FileSystem;
+use pickbox_fs::simulated::user::Open;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::stat::{Kind, Stat};
 
 use super::disk::hash;
 use super::features::Features;

@@ -1,8 +1,8 @@
 //! A user's second change comes at each call that the engine makes for the first one.
 
-use pickbox_store::folder::Stat;
-use pickbox_store::op::Op;
-use pickbox_store::owner::OwnerRule;
+use pickbox_types::op::Op;
+use pickbox_types::owner::OwnerRule;
+use pickbox_types::stat::Stat;
 
 use super::UserChange;
 use super::kills::with_committed;

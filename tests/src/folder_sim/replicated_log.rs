@@ -4,17 +4,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use pickbox_raft::core::ids::{Index as LogIndex, NodeId, Term};
-use pickbox_raft::core::log::{Content, Entry, Payload};
-use pickbox_raft::core::members::Members;
+use pickbox_raft_core::ids::{Index as LogIndex, NodeId, Term};
+use pickbox_raft_core::log::{Content, Entry, Payload};
+use pickbox_raft_core::members::Members;
 use pickbox_store::agreed::payload;
-use pickbox_store::content_id::ContentId;
-use pickbox_store::files::Step;
 use pickbox_store::index::{Index, IndexError};
-use pickbox_store::name::RelPath;
-use pickbox_store::op::{Change, Incoming, Op};
-use pickbox_store::record::{Body, FileId, Record};
-use pickbox_store::writers::{Fence, Fences};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::Step;
+use pickbox_types::name::RelPath;
+use pickbox_types::op::{Change, Incoming, Op};
+use pickbox_types::record::{Body, FileId, Record};
+use pickbox_types::writers::{Fence, Fences};
 
 use super::disk::{plain, plain_body};
 use super::judge::is_within;

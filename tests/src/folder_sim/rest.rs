@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use pickbox_store::content_id::ContentId;
+use pickbox_fs::simulated::FileSystem;
 use pickbox_store::engine::Event;
-use pickbox_store::engine::ports::{Freshness, HoldChoice, Query, Request, Scope};
-use pickbox_store::folder::Kind;
-use pickbox_store::folder::simulated::FileSystem;
-use pickbox_store::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE, Ignored, Rules, line_for};
-use pickbox_store::name::RelPath;
-use pickbox_store::pattern::Pattern;
-use pickbox_store::record::Body;
-use pickbox_store::rules::{Assignment, RuleChange, RuleKey, Unignoring};
-use pickbox_store::scrub::ScrubKind;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE, Ignored, Rules, line_for};
+use pickbox_types::name::RelPath;
+use pickbox_types::pattern::Pattern;
+use pickbox_types::record::Body;
+use pickbox_types::requests::{Freshness, HoldChoice, Query, Request, Scope};
+use pickbox_types::rules::{Assignment, RuleChange, RuleKey, Unignoring};
+use pickbox_types::scrub::ScrubKind;
+use pickbox_types::stat::Kind;
 
 use super::disk::{bodies, hash, plain, tree};
 use super::features::Feature;

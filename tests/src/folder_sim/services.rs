@@ -20,12 +20,12 @@ mod system;
 
 use std::time::Duration;
 
-use pickbox_store::agreed::level::Level;
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::requests::Query;
-use pickbox_store::rules::{RuleChange, RuleKey};
-use pickbox_store::services::{ServiceOrder, ServiceRecord, TurnPhase};
 use pickbox_supervisor::machine::Time;
+use pickbox_types::level::Level;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::requests::Query;
+use pickbox_types::rules::{RuleChange, RuleKey};
+use pickbox_types::services::{ServiceOrder, ServiceRecord, TurnPhase};
 
 pub(super) use self::cuts::Workload;
 pub(super) use self::cuts::database::{recovered, replicated_bytes};

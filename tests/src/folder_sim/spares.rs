@@ -1,12 +1,12 @@
 //! The trial of spares: a large file changes all the time, hosts recycle its interim versions, and snapshots are taken
 //! meanwhile. No host may recycle a version that a snapshot has.
 
-use pickbox_store::content_id::ContentId;
-use pickbox_store::engine::ports::Query;
-use pickbox_store::files::FileQuery;
-use pickbox_store::interim::{PATCHED_BYTES_MIN, TIMES_MAX};
-use pickbox_store::past::PastQuery;
-use pickbox_store::snapshots::{SnapshotChange, SnapshotName};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::FileQuery;
+use pickbox_types::interim::{PATCHED_BYTES_MIN, TIMES_MAX};
+use pickbox_types::past::PastQuery;
+use pickbox_types::requests::Query;
+use pickbox_types::snapshots::{SnapshotChange, SnapshotName};
 
 use super::people::lock;
 use super::replicated_log::{content_of, length_at};

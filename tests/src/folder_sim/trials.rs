@@ -1,12 +1,12 @@
 //! Short stories whose right outcome is known at every step. They are played on the hosts of a seed once these are at
 //! rest, with the rules, pins and histories that the seed has left, and with the daemons' parts in a random order.
 
-use pickbox_store::content_id::ContentId;
-use pickbox_store::engine::ports::{HoldChoice, Query};
-use pickbox_store::ignored::IGNORE_FILE;
-use pickbox_store::name::RelPath;
-use pickbox_store::pattern::Pattern;
-use pickbox_store::rules::{Assignment, IgnoredFiles, RuleChange, SendOrder, Unignoring};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::ignored::IGNORE_FILE;
+use pickbox_types::name::RelPath;
+use pickbox_types::pattern::Pattern;
+use pickbox_types::requests::{HoldChoice, Query};
+use pickbox_types::rules::{Assignment, IgnoredFiles, RuleChange, SendOrder, Unignoring};
 
 use super::disk::bodies;
 use super::features::Feature;

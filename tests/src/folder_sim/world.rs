@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
-use pickbox_raft::core::ids::{NodeId, Serial};
-use pickbox_raft::core::log::{Content, Payload, Proposal};
-use pickbox_store::agreed::level::{self, Level};
-use pickbox_store::agreed::payload;
-use pickbox_store::content_id::{ContentId, INLINE_BYTES_MAX};
-use pickbox_store::op::{Change, Op};
-use pickbox_store::record::Body;
+use pickbox_raft_core::ids::{NodeId, Serial};
+use pickbox_raft_core::log::{Content, Payload, Proposal};
+use pickbox_store::agreed::{level, payload};
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::level::Level;
+use pickbox_types::op::{Change, Op};
+use pickbox_types::record::Body;
 
 use super::admin::Admin;
 use super::adoption::Strays;
@@ -140,7 +140,7 @@ impl World {
             strays: Strays::default(),
             removable: Removable::default(),
             written,
-            epoch: pickbox_raft::clock::now(),
+            epoch: pickbox_support::clock::now(),
             now_us: 0,
             report: Report::default(),
         })

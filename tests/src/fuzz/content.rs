@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use pickbox_raft_core::ids::{Incarnation, NodeId};
-use pickbox_store::content_id::ContentId;
 use pickbox_store::contents::chunks::{Chunk, PageSummary, encode_page};
 use pickbox_store::contents::machine::{Action, Input, Machine, TICK, Transit};
 use pickbox_store::contents::message::{
@@ -12,7 +11,8 @@ use pickbox_store::contents::message::{
 use pickbox_store::contents::{
     ContentCommand, FetchForm, PIECE_BYTES, SMALL_BATCH_COUNT, Ticket, envelope,
 };
-use pickbox_store::name::RelPath;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::RelPath;
 
 use super::{framed, parts};
 

@@ -1,15 +1,15 @@
 //! The journal of what is placed, as a crash or a bad disk left it.
 
 use pickbox_raft_core::ids::{Incarnation, Serial};
-use pickbox_store::folder::{Kind, Stat};
-use pickbox_store::name::Name;
 use pickbox_store::placed::journal::{
     DiskFacts, Note, OperationKind, ProposalNote, ProposedRow, encode, replay,
 };
 use pickbox_store::placed::{Hold, HoldNote, LocalId, Placed, Seen};
-use pickbox_store::reconcile::{Base, Place, View};
-use pickbox_store::record::{Attributes, Body, FileId, VersionVector};
-use pickbox_store::time::Time;
+use pickbox_types::name::Name;
+use pickbox_types::reconcile::{Base, Place, View};
+use pickbox_types::record::{Attributes, Body, FileId, VersionVector};
+use pickbox_types::stat::{Kind, Stat};
+use pickbox_types::time::Time;
 
 use super::world;
 
@@ -79,7 +79,7 @@ fn notes() -> Option<Vec<Note>> {
     let name = Name::new(&b"name"[..]).ok()?;
     let id = LocalId::new(20);
     let body = Body::Symlink { target: b"to".to_vec() };
-    let xattrs = pickbox_store::xattr::Xattrs::default();
+    let xattrs = pickbox_types::xattr::Xattrs::default();
     let seen =
         Seen { stat: stat(), body: Some(body.clone()), owner: None, xattrs, unsupported: None };
     let (parent, name) = (LocalId::ROOT, name);
@@ -90,7 +90,7 @@ fn notes() -> Option<Vec<Note>> {
     let base = Base { id: FileId::ROOT, view, version: VersionVector::default() };
     let facts = DiskFacts { body: Some(body), attributes, parent, name: name.clone() };
     let flight = ProposalNote {
-        after: Some(pickbox_raft::core::ids::Index::new(9)),
+        after: Some(pickbox_raft_core::ids::Index::new(9)),
         incarnation: Incarnation::new(9),
         serial: Serial::new(3),
         payload_crc: 7,

@@ -7,12 +7,12 @@ use pickbox_admin::mirror::{
     NodeAddress, OrderPage, OrderQuery, OrderedChange, Page, READ_BYTES_MAX, READ_PARTS_MAX,
     Response, Step, TopState, UntrackedFile, UntrackedPage, frame,
 };
-use pickbox_raft::core::ids::{ClusterId, Fingerprint, Index};
-use pickbox_store::content_id::ContentId;
-use pickbox_store::hook_status::HookStatus;
-use pickbox_store::mirrors::MirrorReport;
-use pickbox_store::name::RelPath;
-use pickbox_store::record::{Attributes, Body};
+use pickbox_raft_core::ids::{ClusterId, Fingerprint, Index};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::hook_status::HookStatus;
+use pickbox_types::mirrors::MirrorReport;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::{Attributes, Body};
 
 use super::world::is_path;
 

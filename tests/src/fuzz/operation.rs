@@ -1,11 +1,11 @@
 //! What a log entry asks the namespace for: decoded or not, and applied to a small state.
 
-use pickbox_store::agreed::level::Level;
 use pickbox_store::agreed::payload;
-use pickbox_store::files::{Step, Transaction};
 use pickbox_store::index::{Applied, EntryResult, Index};
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::op::{Change, Location, Op};
+use pickbox_types::files::{Step, Transaction};
+use pickbox_types::level::Level;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::op::{Change, Location, Op};
 
 use super::parts;
 use super::world::{self, Tried};

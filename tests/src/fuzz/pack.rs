@@ -1,7 +1,7 @@
 //! A pack of the history and its table, as a crash or a bad disk left them.
 
-use pickbox_store::content_id::ContentId;
 use pickbox_store::contents::history::reread_pack;
+use pickbox_types::content_id::ContentId;
 
 /// Takes the bytes for both.
 pub(super) fn read(bytes: &[u8]) {

@@ -1,8 +1,8 @@
 //! A patch, as a peer sent it or a bad disk left it.
 
-use pickbox_store::folder::simulated::FileSystem;
-use pickbox_store::name::Name;
+use pickbox_fs::simulated::FileSystem;
 use pickbox_store::patches::{PatchStore, Summary, reread_patch};
+use pickbox_types::name::Name;
 
 /// Each block takes an entry of so many bytes.
 const ENTRY_BYTES: usize = 52;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use pickbox_admin::path_text::{from_json, from_line, to_json};
-use pickbox_store::ignored::{Ignored, Rules};
-use pickbox_store::name::{Name, RelPath};
+use pickbox_types::ignored::{Ignored, Rules};
+use pickbox_types::name::{Name, RelPath};
 
 use super::world::{is_name, is_path};
 

@@ -5,17 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pickbox_raft_core::ids::{Incarnation, Index as LogIndex, LogPosition, NodeId, Serial, Term};
 use pickbox_raft_core::log::{Content, Entry, Payload, Proposal};
-use pickbox_store::agreed::level::Level;
 use pickbox_store::agreed::payload;
-use pickbox_store::content_id::ContentId;
-use pickbox_store::digest::Digest;
-use pickbox_store::files::{Check, Expect, Step, Transaction};
 use pickbox_store::index::{Applied, Index, recompute};
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::op::{Change, Incoming, Keep, Location, Op, Parent};
-use pickbox_store::owner::{Account, Owner};
-use pickbox_store::record::{Attributes, Body, FileId, Record, VersionVector};
-use pickbox_store::time::Time;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::digest::Digest;
+use pickbox_types::files::{Check, Expect, Step, Transaction};
+use pickbox_types::level::Level;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::op::{Change, Incoming, Keep, Location, Op, Parent};
+use pickbox_types::owner::{Account, Owner};
+use pickbox_types::record::{Attributes, Body, FileId, Record, VersionVector};
+use pickbox_types::time::Time;
 
 /// The nodes that speak in these states: `node1` and `node2`.
 pub(super) const NODES: u64 = 2;

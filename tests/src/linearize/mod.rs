@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 pub use check::{Violation, check};
 pub use history::{Change, Expected, Operation, Outcome, Version};

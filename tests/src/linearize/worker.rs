@@ -8,10 +8,11 @@ use pickbox_admin::Code;
 use pickbox_admin::files::Terms;
 use pickbox_admin::files::client::{Client, FileError};
 use pickbox_admin::node::Freshness;
-use pickbox_raft::clock;
-use pickbox_store::content_id::ContentId;
-use pickbox_store::files::{Expect, Index};
-use pickbox_store::name::RelPath;
+use pickbox_raft_core::ids::Index;
+use pickbox_support::clock;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::Expect;
+use pickbox_types::name::RelPath;
 
 use super::history::{Change, Expected, Operation, Outcome, Version};
 use crate::cluster::Door;

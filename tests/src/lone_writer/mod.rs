@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 pub use self::calls::{Call, Habits};
 use self::disk::Twins;

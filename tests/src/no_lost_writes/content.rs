@@ -1,7 +1,7 @@
 //! What the writers write: lines that say who wrote them and where they belong, so that a mix of
 //! two writings can be told from either.
 
-use pickbox_store::content_id::ContentId;
+use pickbox_types::content_id::ContentId;
 
 /// SHA-256 of a content.
 pub(super) type Hash = [u8; 32];

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pickbox_admin::StatusReport;
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use super::Options;
 use super::book::Book;

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use rustix::fs::OFlags;
 
 use super::book::{Book, Deed};

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::Setting;

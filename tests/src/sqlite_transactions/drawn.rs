@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use pickbox_raft::clock;
-use pickbox_store::problem_kind::ProblemKind;
+use pickbox_support::clock;
+use pickbox_types::problem_kind::ProblemKind;
 use rustix::process::Signal;
 
 use super::SqliteShell;

@@ -8,7 +8,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use super::SqliteShell;
 use super::accounts::{audit, tables, transfers};

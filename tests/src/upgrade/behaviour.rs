@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use pickbox_store::agreed::level::Level;
+use pickbox_types::level::Level;
 
 use crate::cluster::Cluster;
 

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use pickbox_store::agreed::level::Level;
-use pickbox_store::cuts::CutMode;
+use pickbox_types::cuts::CutMode;
+use pickbox_types::level::Level;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::cluster::{Cluster, tool_program};

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
-use pickbox_store::directory_time::stands_for;
-use pickbox_store::time::Time;
 use pickbox_tests::cluster::Cluster;
+use pickbox_types::directory_time::stands_for;
+use pickbox_types::time::Time;
 
 /// Stops a thread when the test ends, also if it fails.
 struct StopOnDrop<'a>(&'a AtomicBool);

@@ -6,10 +6,10 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
-use pickbox_store::ignored::{IGNORE_FILE, Ignored, Rules};
-use pickbox_store::name::RelPath;
 use pickbox_tests::cluster::Cluster;
 use pickbox_tests::needs::lacks;
+use pickbox_types::ignored::{IGNORE_FILE, Ignored, Rules};
+use pickbox_types::name::RelPath;
 
 /// splitmix64 (Steele et al. 2014).
 struct Dice(u64);

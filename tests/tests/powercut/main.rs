@@ -14,9 +14,9 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use disk::{Disk, Journal};
-use pickbox_raft::clock;
 use pickbox_raft::disk::sim::Random;
 use pickbox_raft::identity::random_u64;
+use pickbox_support::clock;
 use pickbox_tests::log_life::{self, Promised};
 use pickbox_tests::needs::{ROOT, lacks};
 

@@ -8,9 +8,10 @@ mod tests;
 use std::time::{Duration, Instant};
 
 use foldhash::HashMap;
-use pickbox_fs::{Dir, Stat};
+use pickbox_fs::Dir;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::observation::{Hint, OwnService, Place, Sighting};
+use pickbox_types::stat::Stat;
 
 use self::search::Search;
 use crate::dirty::{DEFER_MAX, Mark, NameEvent};

@@ -4,9 +4,10 @@
 use std::time::{Duration, Instant};
 
 use pickbox_fs::lease::Lease;
-use pickbox_fs::{Dir, Found, Kind, Listing, Stat};
+use pickbox_fs::{Dir, Found, Listing};
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::observation::{Hint, Place};
+use pickbox_types::stat::{Kind, Stat};
 use pickbox_types::time::Time;
 
 use super::{KEPT_OPEN, Opened, is_sqlite};

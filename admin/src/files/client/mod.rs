@@ -16,9 +16,10 @@ mod watching;
 use std::io::{self, Read, Write};
 use std::time::Duration;
 
-use pickbox_raft::clock;
+use pickbox_raft_core::ids::Index;
+use pickbox_support::clock;
 use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
-use pickbox_types::files::{Expect, Index, Transaction};
+use pickbox_types::files::{Expect, Transaction};
 use pickbox_types::hasher::Hasher;
 use pickbox_types::name::{Name, RelPath};
 use serde::de::DeserializeOwned;

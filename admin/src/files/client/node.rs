@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use pickbox_types::files::Index;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::name::RelPath;
 
 use super::{ANSWER, Client, FileError, Repetition, number_behind, parse, refused};

@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
+use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
-use pickbox_types::files::Index;
 use pickbox_types::hasher::ContentCheck;
 use pickbox_types::name::RelPath;
 use pickbox_types::past::{

@@ -3,8 +3,8 @@
 use std::io;
 use std::time::Instant;
 
-use pickbox_raft::clock;
-use pickbox_types::files::Index;
+use pickbox_raft_core::ids::Index;
+use pickbox_support::clock;
 use pickbox_types::name::RelPath;
 
 use super::{Client, FileError, PAUSE, parse, refused};

@@ -1,8 +1,8 @@
 //! The JSON of answers about the past. It has everything that the log knows of a file, so a client gets it back whole.
 
 use base64::Engine;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
-use pickbox_types::files::Index;
 use pickbox_types::name::RelPath;
 use pickbox_types::owner::{Account, Owner};
 use pickbox_types::past::{ChangeNote, ChangePage, NotedPage, PastChange, PastEntry, TreePage};

@@ -1,8 +1,8 @@
 //! The problems of a service whose files have extended attributes that are not replicated.
 
+use pickbox_support::terminal::shell_word;
 use pickbox_types::name::RelPath;
 use pickbox_types::services::{AttributeReport, AttributeReports, accepting_command};
-use pickbox_types::terminal::shell_word;
 
 use super::{Problem, ProblemKind};
 

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use pickbox_support::terminal::shell_word;
 use pickbox_types::cuts::STALE_CUT_MS;
 use pickbox_types::name::RelPath;
 use pickbox_types::services::{
     Ailment, HostTrouble, Notice, ServiceDetails, ServiceOrder, ServiceRecord, ServiceState,
     TurnEnd,
 };
-use pickbox_types::terminal::shell_word;
 use pickbox_types::writers::WriterStatus;
 
 use super::attributes::of_attributes;

@@ -1,8 +1,8 @@
 //! What the status says of hosts whose `--settings` differ. It has the paths of `--settings` for clients that may
 //! read, and never a file in them: only full rights may see those.
 
+use pickbox_support::terminal::shell_word;
 use pickbox_types::services::{DifferenceKind, ServiceDetails, SettingsDifference};
-use pickbox_types::terminal::shell_word;
 use pickbox_types::writers::WriterStatus;
 
 use super::{Problem, ProblemKind};

@@ -1,6 +1,6 @@
 //! Each problem as one short line with its action, for pages that list many.
 
-use pickbox_types::terminal::{escaped, shell_word};
+use pickbox_support::terminal::{escaped, shell_word};
 
 use self::Remedy::{Here, Manual, There};
 use super::{Problem, ProblemKind as Kind};

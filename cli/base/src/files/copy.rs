@@ -8,7 +8,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
-use pickbox_raft::terminal::shell_path;
+use pickbox_support::terminal::shell_path;
 use rustix::fs::{
     AtFlags, CWD, FileType, Mode, SeekFrom, Timespec, Timestamps, XattrFlags, getxattr,
     ioctl_ficlone, linkat, listxattr, mkdirat, mknodat, removexattr, seek, setxattr, syncfs,

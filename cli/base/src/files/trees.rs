@@ -3,7 +3,7 @@
 use std::ffi::OsStr;
 use std::io;
 
-use pickbox_raft::terminal::shell_path;
+use pickbox_support::terminal::shell_path;
 use rustix::fs::{AtFlags, StatxAttributes, StatxFlags, statx};
 
 use super::{Directory, Inode};

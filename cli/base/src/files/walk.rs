@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
-use pickbox_raft::terminal::shell_path;
+use pickbox_support::terminal::shell_path;
 use rustix::fs::{CWD, Mode, PROC_SUPER_MAGIC, fstatfs, openat};
 use rustix::io::Errno;
 use rustix::process::geteuid;

@@ -3,8 +3,8 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use pickbox_raft::terminal::{shell_path, shell_word};
-use pickbox_store::services::ServiceParts;
+use pickbox_support::terminal::{shell_path, shell_word};
+use pickbox_types::services::ServiceParts;
 use serde::{Deserialize, Serialize};
 
 use crate::Host;

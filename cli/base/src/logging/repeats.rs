@@ -44,7 +44,7 @@ fn kind_of(line: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_raft::clock;
+    use pickbox_support::clock;
 
     use super::*;
 

@@ -7,8 +7,8 @@ use std::str::FromStr;
 use jiff::Timestamp;
 use jiff::civil::Time;
 use jiff::tz::TimeZone;
-use pickbox_raft::clock;
 use pickbox_store::contents::worker::RateLimit;
+use pickbox_support::clock;
 
 /// The lowest limit, in bytes a second. Below it, peers would take a transfer for stalled.
 const RATE_BYTES_MIN: u64 = 32 * 1024;

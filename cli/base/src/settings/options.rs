@@ -9,10 +9,10 @@ use log::LevelFilter;
 use pickbox_admin::members::{NodeName, PeerAddress};
 use pickbox_admin::mirror::ClusterOwners;
 use pickbox_raft::address;
-use pickbox_store::brake::BrakeRule;
-use pickbox_store::breaker::HoldRule;
 use pickbox_store::engine::{ExistingFilesPolicy, FolderRule};
-use pickbox_store::owner::{AccountMapping, MissingAccount, OwnerRule};
+use pickbox_types::brake::BrakeRule;
+use pickbox_types::breaker::HoldRule;
+use pickbox_types::owner::{AccountMapping, MissingAccount, OwnerRule};
 use pickbox_watch::{HotRules, WatchOptions};
 use rustix::process::{Uid, geteuid};
 

@@ -7,8 +7,8 @@ use std::io::{self, Read, Write as _};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use pickbox_raft::terminal::shell_path;
 use pickbox_raft::token::{LINE_BYTES_MAX, Token};
+use pickbox_support::terminal::shell_path;
 use zeroize::Zeroizing;
 
 use crate::exit::{AnyError, CliError};

@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use pickbox_admin::json::{self, is_misleading};
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use rustix::termios::tcgetwinsize;
 use serde::Serialize;
 

@@ -45,7 +45,7 @@ fn timestamp(wall_ms: u64) -> Option<Timestamp> {
 /// # Errors
 /// With a phrase that says what is wrong.
 pub fn parse(text: &str) -> Result<u64, String> {
-    let now = u64::try_from(pickbox_raft::clock::wall().as_millis()).ok().and_then(timestamp);
+    let now = u64::try_from(pickbox_support::clock::wall().as_millis()).ok().and_then(timestamp);
     before(text.trim(), &now.unwrap_or_default().to_zoned(TimeZone::system()))
 }
 

@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_store::folder::{Dir, FolderError, Stat};
-use pickbox_store::ignored::OWN;
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::past::Depth;
+use pickbox_fs::{Dir, FolderError};
+use pickbox_types::ignored::OWN;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::past::Depth;
+use pickbox_types::stat::Stat;
 
 use super::{PlaceResult, Placer};
 use crate::ledger::WrittenFiles;

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use pickbox_store::folder::simulated::FileSystem;
-use pickbox_store::folder::{Accounts, FakeNameService, ServiceHealth};
-use pickbox_store::name::RelPath;
-use pickbox_store::owner::{Account, Ids, Owner};
-use pickbox_store::past::Depth;
+use pickbox_fs::simulated::FileSystem;
+use pickbox_fs::{Accounts, FakeNameService, ServiceHealth};
+use pickbox_types::name::RelPath;
+use pickbox_types::owner::{Account, Ids, Owner};
+use pickbox_types::past::Depth;
 use rustix::io::Errno;
 
 use super::{Sketch, position, rel, sketch, want};

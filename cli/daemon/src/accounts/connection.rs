@@ -7,8 +7,8 @@ use std::time::Duration;
 use crossbeam_channel::{RecvTimeoutError, Sender, bounded};
 use pickbox_admin::GroupSource;
 use pickbox_base::threads::start_detached;
+use pickbox_fs::{AccountQuery, AccountReply};
 use pickbox_raft::names::HostAnswer;
-use pickbox_store::folder::{AccountQuery, AccountReply};
 
 use super::groups::{self, GroupQuery};
 use super::{hosts, protocol};

@@ -6,8 +6,8 @@
 use std::os::unix::fs::MetadataExt;
 
 use pickbox_admin::{GroupSource, SystemGroups};
-use pickbox_store::folder::{AccountQuery, processes};
-use pickbox_store::owner::AccountKind;
+use pickbox_fs::{AccountQuery, processes};
+use pickbox_types::owner::AccountKind;
 
 /// A look-up whose result is a list of numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, Sender, bounded};
 use pickbox_base::threads::start_detached;
-use pickbox_raft::clock;
-use pickbox_store::folder::{AccountQuery, AccountReply, LOOKUPS_MAX, NameService, Patience};
+use pickbox_fs::{AccountQuery, AccountReply, LOOKUPS_MAX, NameService, Patience};
+use pickbox_support::clock;
 use rustix::io::Errno;
 
 use super::connection::{AccountsConnection, HostGroups, LookupMessage, Pipes};
@@ -121,7 +121,7 @@ impl NameService for BackgroundLookups {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_store::owner::AccountKind;
+    use pickbox_types::owner::AccountKind;
 
     use super::*;
 

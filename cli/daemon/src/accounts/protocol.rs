@@ -4,8 +4,8 @@
 //! order, so each repeats its query: `RESULT:QUERY`. The result is `is NUMBER NAME`, `none`, or `error NUMBER`
 //! (errno(3)). The name of an account has no colon and no newline (passwd(5)).
 
-use pickbox_store::folder::{AccountQuery, AccountReply};
-use pickbox_store::owner::AccountKind::{Group, User};
+use pickbox_fs::{AccountQuery, AccountReply};
+use pickbox_types::owner::AccountKind::{Group, User};
 use rustix::io::Errno;
 
 /// The line of a query, without its newline.

@@ -1,9 +1,9 @@
 //! The actions of the page as command lines. The line that is shown and the one that runs have the same source.
 
 use pickbox_base::exit::CliError;
-use pickbox_raft::terminal::shell_word;
-use pickbox_store::name::RelPath;
-use pickbox_store::snapshots::SnapshotName;
+use pickbox_support::terminal::shell_word;
+use pickbox_types::name::RelPath;
+use pickbox_types::snapshots::SnapshotName;
 
 use super::request::{Parameters, invalid};
 

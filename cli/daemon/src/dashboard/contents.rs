@@ -8,7 +8,7 @@ use pickbox_admin::http::Exchange;
 use pickbox_base::exit::CliError;
 use pickbox_base::text::unified_diff::hunks;
 use pickbox_client::NodeClient;
-use pickbox_store::content_id::ContentId;
+use pickbox_types::content_id::ContentId;
 use serde_json::{Value, json};
 
 /// Larger files are not compared, since both texts and their lines are held in the daemon's memory.

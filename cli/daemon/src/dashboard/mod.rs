@@ -25,7 +25,7 @@ use pickbox_base::text::subject;
 use pickbox_base::threads::start_detached;
 use pickbox_client::ask::{ask_ok, fetch_status};
 use pickbox_raft::credentials::{Uid, is_self_or_root};
-use pickbox_raft::terminal::shell_word;
+use pickbox_support::terminal::shell_word;
 use serde_json::json;
 
 use self::daemons::HostDaemons;

@@ -6,7 +6,7 @@ use pickbox_admin::StatusReport;
 use pickbox_base::exit::CliError;
 use pickbox_client::ask::fetch_status;
 use pickbox_raft::credentials::Uid;
-use pickbox_store::name::RelPath;
+use pickbox_types::name::RelPath;
 use serde::{Deserialize, Serialize};
 use serde_json::{Deserializer, Value, json};
 

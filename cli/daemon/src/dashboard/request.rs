@@ -6,9 +6,9 @@ use pickbox_admin::http::head::Method;
 use pickbox_admin::http::{Get, WORKER_PATH};
 use pickbox_admin::{Code, dashboard, path_text};
 use pickbox_base::exit::CliError;
-use pickbox_store::files::Index;
-use pickbox_store::name::RelPath;
-use pickbox_store::past::{Depth, TreeQuery};
+use pickbox_raft_core::ids::Index;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::{Depth, TreeQuery};
 
 use super::action::ActionOrder;
 use super::contents::SizedContent;

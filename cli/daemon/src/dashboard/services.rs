@@ -7,8 +7,8 @@ use pickbox_admin::service_briefs::ServiceBrief;
 use pickbox_admin::service_words::takeover_cause;
 use pickbox_base::exit::CliError;
 use pickbox_client::services::{fetch_briefs, fetch_listed};
-use pickbox_store::requests::Freshness;
-use pickbox_store::services::{ListedService, Takeover};
+use pickbox_types::requests::Freshness;
+use pickbox_types::services::{ListedService, Takeover};
 use serde_json::{Value, json};
 
 use super::Rights;

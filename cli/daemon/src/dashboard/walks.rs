@@ -12,10 +12,10 @@ use pickbox_admin::path_text::to_json;
 use pickbox_base::exit::CliError;
 use pickbox_client::NodeClient;
 use pickbox_client::ask::fetch_status;
-use pickbox_raft::clock;
-use pickbox_store::name::RelPath;
-use pickbox_store::past::{At, Depth, TreeQuery};
-use pickbox_store::record::Body;
+use pickbox_support::clock;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::{At, Depth, TreeQuery};
+use pickbox_types::record::Body;
 use serde::Serialize;
 use serde_json::{Value, json};
 

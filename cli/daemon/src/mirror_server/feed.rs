@@ -19,8 +19,8 @@ use crossbeam_channel::Sender;
 use pickbox_admin::mirror::{ClusterOwners, FeedRefusal, FeedRequest, Hello, Response, frame};
 use pickbox_store::checksums::Checksums;
 use pickbox_store::engine::ports;
-use pickbox_store::mirrors::MirrorReport;
-use pickbox_store::name::RelPath;
+use pickbox_types::mirrors::MirrorReport;
+use pickbox_types::name::RelPath;
 
 pub(crate) use self::border::Guest;
 use self::journal::Journal;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use crossbeam_channel::{Sender, bounded};
-use pickbox_raft::core::ids::Index;
-use pickbox_store::engine::ports::{Answer, Freshness, Query, Request};
-use pickbox_store::mirrors::{MirrorChange, MirrorQuery, MirrorSet};
+use pickbox_raft_core::ids::Index;
+use pickbox_types::mirrors::{MirrorChange, MirrorQuery, MirrorSet};
+use pickbox_types::requests::{Answer, Freshness, Query, Request};
 
 use crate::member_admin::CHANGE;
 
@@ -51,5 +51,5 @@ impl MirrorList {
 
 /// The time by which tokens expire.
 pub(super) fn wall_ms() -> u64 {
-    u64::try_from(pickbox_raft::clock::wall().as_millis()).unwrap_or(u64::MAX)
+    u64::try_from(pickbox_support::clock::wall().as_millis()).unwrap_or(u64::MAX)
 }

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use pickbox_raft::core::ids::{Fingerprint, Index};
 use pickbox_raft::guest::{Closer, GuestDoor, GuestList};
-use pickbox_store::mirrors::{MIRRORS_MAX, Mirror, MirrorSet};
+use pickbox_raft_core::ids::{Fingerprint, Index};
+use pickbox_types::mirrors::{MIRRORS_MAX, Mirror, MirrorSet};
 
 use super::list::wall_ms;
 

@@ -3,10 +3,10 @@
 use pickbox_admin::join_tokens::{JoinLine, MirrorTerms, TokenReport, TokenRequest};
 use pickbox_admin::mirrors::{MirrorRequest, TokenTerms};
 use pickbox_admin::{Code, Refusal, Reply, engine_request};
-use pickbox_raft::core::ids::TokenId;
 use pickbox_raft::token::Token;
-use pickbox_store::engine::ports::Answer;
-use pickbox_store::mirrors::{MirrorChange, MirrorRefusal, MirrorToken};
+use pickbox_raft_core::ids::TokenId;
+use pickbox_types::mirrors::{MirrorChange, MirrorRefusal, MirrorToken};
+use pickbox_types::requests::Answer;
 
 use super::list::{MirrorList, wall_ms};
 use crate::member_admin::{name_of, status};

@@ -8,12 +8,12 @@ use pickbox_admin::engine_request;
 use pickbox_admin::mirror::{ClusterOwners, Hello, NodeAddress};
 use pickbox_base::threads::start_detached;
 use pickbox_raft::api::Command;
-use pickbox_raft::clock;
-use pickbox_raft::core::ids::Epoch;
 use pickbox_raft::guest::{Enrolment, Guest, GuestDoor};
-use pickbox_store::engine::ports::{Answer, Freshness};
-use pickbox_store::mirrors::{Mirror, MirrorChange, MirrorQuery, MirrorReport};
-use pickbox_store::name::RelPath;
+use pickbox_raft_core::ids::Epoch;
+use pickbox_support::clock;
+use pickbox_types::mirrors::{Mirror, MirrorChange, MirrorQuery, MirrorReport};
+use pickbox_types::name::RelPath;
+use pickbox_types::requests::{Answer, Freshness};
 
 use super::feed::{self, Feed};
 use super::list::{MirrorList, wall_ms};

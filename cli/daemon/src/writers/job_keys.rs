@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use pickbox_admin::{Code, Refusal};
-use pickbox_store::once::{ENDED_KEY_KEPT_MS, KEYS_MAX, KeyClaim, KeyHash};
+use pickbox_types::once::{ENDED_KEY_KEPT_MS, KEYS_MAX, KeyClaim, KeyHash};
 
 /// How many keys of one account and host are stored in the long run. That is enough for 34 jobs that run every minute.
 const STORED_KEYS_MAX: u64 = KEYS_MAX / 10;
@@ -68,7 +68,7 @@ mod tests {
 
     /// How many claims pass in two days, if the account sends so many at the start of each minute.
     fn passed(each_minute: usize, ttl_ms: u64) -> usize {
-        let start = pickbox_raft::clock::now();
+        let start = pickbox_support::clock::now();
         let mut budget = KeyBudget::new(start);
         let moments = (0..2 * 24 * 60).map(|minute| start + Duration::from_mins(minute));
         let claims = moments.flat_map(|now| std::iter::repeat_n(now, each_minute));

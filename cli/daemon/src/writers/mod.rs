@@ -17,10 +17,10 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 use pickbox_admin::limits::SHARED_REQUESTS_MAX;
 use pickbox_admin::{Code, GroupSource, Node, Refusal, Request, Ticket, engine_request};
 use pickbox_base::threads::start_detached;
-use pickbox_raft::clock;
-use pickbox_store::files::FileQuery;
-use pickbox_store::folder::Folder;
-use pickbox_store::name::RelPath;
+use pickbox_fs::Folder;
+use pickbox_support::clock;
+use pickbox_types::files::FileQuery;
+use pickbox_types::name::RelPath;
 
 use self::job_keys::{KeyBudget, key_of_account};
 use self::permissions::LocalUser;

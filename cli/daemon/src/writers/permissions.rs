@@ -1,8 +1,8 @@
 //! Decides what a user may do with a file, as the kernel does (`path_resolution(7)`, acl(5)).
 
-use pickbox_store::access_list::AccessList;
-use pickbox_store::folder::Kind;
-use pickbox_store::owner::Ids;
+use pickbox_types::access_list::AccessList;
+use pickbox_types::owner::Ids;
+use pickbox_types::stat::Kind;
 
 const WRITE: u16 = 0o2;
 const SEARCH: u16 = 0o1;

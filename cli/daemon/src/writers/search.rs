@@ -2,8 +2,9 @@
 
 use std::collections::VecDeque;
 
-use pickbox_store::folder::{Dir, Folder, Kind, Listing, Stat, UserAttributes};
-use pickbox_store::name::{Name, RelPath};
+use pickbox_fs::{Dir, Folder, Listing, UserAttributes};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::stat::{Kind, Stat};
 
 use super::permissions::{FilePermissions, LocalUser, WayIn};
 

@@ -9,9 +9,9 @@ use std::fmt;
 use pickbox_admin::StatusReport;
 use pickbox_admin::node_report::{NodeReport, Reached};
 use pickbox_admin::problems::{ProblemId, ProblemKind};
-use pickbox_store::alert_board::AlertBoard;
-use pickbox_store::services::{ServiceRecord, ServiceState};
-use pickbox_store::writers::WriterStatus;
+use pickbox_types::alert_board::AlertBoard;
+use pickbox_types::services::{ServiceRecord, ServiceState};
+use pickbox_types::writers::WriterStatus;
 use twox_hash::XxHash3_64;
 
 use super::summary::{NoticedVerdict, StatusSummary, as_hold};

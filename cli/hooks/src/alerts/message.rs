@@ -9,7 +9,7 @@ use pickbox_admin::service_words::{takeover_headline, takeover_words};
 use pickbox_base::installed::mark::adviser_of;
 use pickbox_base::text::output::harmless;
 use pickbox_base::text::time_text;
-use pickbox_store::hook_status::{HookState, HookStep};
+use pickbox_types::hook_status::{HookState, HookStep};
 
 use super::summary::{StatusSummary, as_hold};
 use super::view::ClusterView;

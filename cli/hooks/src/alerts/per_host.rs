@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
-use pickbox_raft::clock;
-use pickbox_store::hook_status::HookState;
+use pickbox_support::clock;
+use pickbox_types::hook_status::HookState;
 
 use super::message::{Message, host_name};
 use super::summary::{QuietFilter, StatusSummary};

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use pickbox_admin::service_words::failed_move_words;
 use pickbox_client::hook_reports::{fetch_alerts, record_alert};
-use pickbox_raft::clock;
-use pickbox_store::hook_status::HookState;
+use pickbox_support::clock;
+use pickbox_types::hook_status::HookState;
 
 use super::facts::{Fact, has_sound_host, reported_part, sighting};
 use super::message::{Message, host_name};

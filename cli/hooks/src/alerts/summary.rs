@@ -215,7 +215,7 @@ impl QuietFilter {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_raft::clock;
+    use pickbox_support::clock;
     use proptest::prelude::*;
 
     use super::NoticedVerdict::{Degraded, NoQuorum, Ok};

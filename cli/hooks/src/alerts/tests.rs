@@ -6,7 +6,7 @@ use pickbox_admin::client::{Address, Target};
 use pickbox_admin::problems::{Problem, ProblemKind};
 use pickbox_admin::status::Pending;
 use pickbox_admin::{ClusterVerdict, StatusReport};
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use serde_json::json;
 use twox_hash::XxHash3_64;
 

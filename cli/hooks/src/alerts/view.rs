@@ -9,8 +9,8 @@ use pickbox_base::exit::CliError;
 use pickbox_base::installed::undone::undone_folders;
 use pickbox_client::ask::with_client;
 use pickbox_client::services::fetch_listed;
-use pickbox_store::requests::Freshness;
-use pickbox_store::services::{ListedService, Takeover};
+use pickbox_types::requests::Freshness;
+use pickbox_types::services::{ListedService, Takeover};
 
 use crate::hook::Hook;
 
@@ -88,7 +88,7 @@ fn without_hook(mut report: StatusReport, name: &str) -> StatusReport {
 #[cfg(test)]
 mod tests {
     use pickbox_admin::problems::ProblemKind;
-    use pickbox_store::services::{ServiceRecord, Turn, TurnEnd, TurnPhase};
+    use pickbox_types::services::{ServiceRecord, Turn, TurnEnd, TurnPhase};
 
     use super::*;
     use crate::alerts::tests::report;

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use pickbox_store::alert_board::{FACTS_MAX, PostedAlert, SentAlert};
+use pickbox_types::alert_board::{FACTS_MAX, PostedAlert, SentAlert};
 use serde::{Deserialize, Serialize};
 
 use super::summary::NoticedVerdict;
@@ -182,8 +182,8 @@ impl Voice {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_store::alert_board::{AlertBoard, BoardChange};
-    use pickbox_store::files::Index;
+    use pickbox_raft_core::ids::Index;
+    use pickbox_types::alert_board::{AlertBoard, BoardChange};
     use proptest::prelude::*;
 
     use super::Urgency::{Consequence, Event, Planned, Trouble};

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use pickbox_base::installed::installed_nodes;
 use pickbox_client::physical;
-use pickbox_raft::terminal::shell_path;
+use pickbox_support::terminal::shell_path;
 use serde::Serialize;
 
 use self::names::CopyNames;

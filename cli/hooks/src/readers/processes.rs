@@ -3,9 +3,9 @@
 use std::fmt::{self, Display};
 use std::path::PathBuf;
 
-use pickbox_raft::terminal::shell_word;
-use pickbox_store::folder::MountLine;
-use pickbox_store::folder::processes::{self, Process};
+use pickbox_fs::MountLine;
+use pickbox_fs::processes::{self, Process};
+use pickbox_support::terminal::shell_word;
 use serde::Serialize;
 
 use super::names::CopyNames;

@@ -17,7 +17,7 @@ use crossbeam_channel::{RecvTimeoutError, Sender, bounded};
 use pickbox_admin::{Admin, ServerOptions, Stopper, fits_socket};
 use pickbox_base::exit::CliError;
 use pickbox_base::threads::ThreadGroup;
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use self::node::MirrorNode;
 use crate::shared::MirrorBoard;

@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 use pickbox_admin::node::Scope;
 use pickbox_admin::{Code, Node, Refusal, Reply, Request, Ticket};
 use pickbox_checkout::ReplacedFiles;
-use pickbox_raft::clock;
-use pickbox_store::files::{FileAnswer, FileQuery, FileRefusal, Index};
-use pickbox_store::name::RelPath;
-use pickbox_store::past::{At, CONTENT_PIECE_BYTES, Depth, Moment, PastAnswer, PastQuery};
-use pickbox_store::record::Body;
+use pickbox_raft_core::ids::Index;
+use pickbox_support::clock;
+use pickbox_types::files::{FileAnswer, FileQuery, FileRefusal};
+use pickbox_types::name::RelPath;
+use pickbox_types::past::{At, CONTENT_PIECE_BYTES, Depth, Moment, PastAnswer, PastQuery};
+use pickbox_types::record::Body;
 
 use super::parked::{Awaited, ParkedRequest};
 use super::status::report;

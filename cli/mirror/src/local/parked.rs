@@ -3,8 +3,9 @@
 use std::time::Instant;
 
 use pickbox_admin::{Code, Refusal, Reply};
-use pickbox_store::files::{FileAnswer, FileRefusal, Index};
-use pickbox_store::name::RelPath;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::files::{FileAnswer, FileRefusal};
+use pickbox_types::name::RelPath;
 
 use super::tree::PlacedTree;
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use pickbox_checkout::ReplacedFiles;
-use pickbox_store::content_id::ContentId;
-use pickbox_store::files::Index;
-use pickbox_store::folder::File;
-use pickbox_store::name::RelPath;
-use pickbox_store::record::Body;
+use pickbox_fs::File;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::Body;
 
 use super::tree::{PlacedEntry, WalkKey};
 

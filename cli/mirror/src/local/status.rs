@@ -9,7 +9,7 @@ use pickbox_admin::node_report::{NodeReport, Reached};
 use pickbox_admin::problems::{Problem, ProblemKind};
 use pickbox_admin::status::{MemberRole, Pending, ProcessReport, Role};
 use pickbox_admin::{ClusterVerdict, StatusReport};
-use pickbox_store::node_status::NodeStatus;
+use pickbox_types::node_status::NodeStatus;
 
 use crate::shared::{BoardState, MirrorFacts};
 

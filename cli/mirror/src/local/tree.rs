@@ -5,10 +5,11 @@ use std::ops::Bound;
 use std::time::Instant;
 
 use pickbox_checkout::ReplacedFiles;
-use pickbox_store::files::{Entry, FileChange, Index, LISTING_MAX};
-use pickbox_store::name::RelPath;
-use pickbox_store::past::{Depth, PastEntry, TreePage, TreeQuery};
-use pickbox_store::record::{Attributes, Body, FileId};
+use pickbox_raft_core::ids::Index;
+use pickbox_types::files::{Entry, FileChange, LISTING_MAX};
+use pickbox_types::name::RelPath;
+use pickbox_types::past::{Depth, PastEntry, TreePage, TreeQuery};
+use pickbox_types::record::{Attributes, Body, FileId};
 
 use super::pins::{Formers, Pins};
 
@@ -299,11 +300,11 @@ mod tests {
             };
             let mut tree = PlacedTree::new(Index::new(1), entries(&old));
             let query = TreeQuery { path: RelPath::root(), index: Index::new(1), depth: Depth::All, after: None };
-            let before = tree.page_at(&query, pickbox_raft::clock::now()).unwrap();
+            let before = tree.page_at(&query, pickbox_support::clock::now()).unwrap();
             let state = |name: &str| new.get(name).map(|mode| directory(name, *mode)).map(|it| (it.1, it.2));
             let changes = ["a", "b", "c", "d", "e"].map(|name| (path(name), state(name)));
             tree.step(Index::new(2), changes, &ReplacedFiles::default());
-            prop_assert_eq!(tree.page_at(&query, pickbox_raft::clock::now()), Some(before));
+            prop_assert_eq!(tree.page_at(&query, pickbox_support::clock::now()), Some(before));
             for name in ["a", "b", "c", "d", "e"] {
                 let is_same = old.get(name) == new.get(name);
                 prop_assert_eq!(tree.is_as_at(&path(name), Index::new(1)), is_same);

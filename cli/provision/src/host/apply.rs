@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::advice::Adviser;
-use pickbox_base::Host;
 use pickbox_base::exit::CliError;
-use pickbox_base::files;
+use pickbox_base::steps::Transcript;
 use pickbox_base::text::{duration, question};
+use pickbox_base::{Host, files};
 use pickbox_client::{folder_around, physical};
 use pickbox_hooks::registry::HookRegistry;
-use pickbox_raft::clock;
-use pickbox_raft::terminal::shell_path;
 use pickbox_raft::token::Token;
 use pickbox_setup::for_hosts::HostFlags;
+use pickbox_support::clock;
+use pickbox_support::terminal::shell_path;
 
 use super::archive::Archive;
 use super::differences::{Differences, Scope};
@@ -29,7 +29,6 @@ use super::steps::{Application, Step};
 use super::unpack::{BACKUPS, Unpacking};
 use crate::folder_tokens::FolderTokens;
 use crate::service::SavedService;
-use pickbox_base::steps::Transcript;
 
 const TIMEOUT: Duration = Duration::from_hours(1);
 const TIMEOUT_MAX: Duration = Duration::from_hours(24);

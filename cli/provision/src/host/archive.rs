@@ -8,9 +8,9 @@ use std::path::{Component, Path, PathBuf};
 
 use pickbox_base::exit::CliError;
 use pickbox_base::files::{self, Directory, PRIVATE_FILE};
-use pickbox_raft::terminal::{escaped, shell_path};
-use pickbox_store::content_id::ContentId;
 use pickbox_supervisor::settings::{Body, Entry, Tree};
+use pickbox_support::terminal::{escaped, shell_path};
+use pickbox_types::content_id::ContentId;
 use serde::{Deserialize, Serialize};
 use tar::{Builder, EntryType, Header};
 

@@ -7,14 +7,13 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use pickbox_base::Host;
 use pickbox_base::exit::CliError;
-use pickbox_base::files;
 use pickbox_base::text::unified_diff;
-use pickbox_raft::terminal::{shell_path, shell_word};
+use pickbox_base::{Host, files};
 use pickbox_supervisor::settings::{
     Body, Comparison, Entry, Exceptions, Tree, TreeReader, is_reachable_by_all,
 };
+use pickbox_support::terminal::{shell_path, shell_word};
 
 use super::archive::{Archive, OTHERS_ENTER};
 use super::file::HostSetup;

@@ -1,19 +1,18 @@
 //! The directories that replication does not bring to a host: the top of a folder, and ignored ones such as a cache.
 
-use std::fmt;
-use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
+use std::{fmt, fs};
 
 use pickbox_base::Host;
 use pickbox_base::exit::CliError;
 use pickbox_base::files::{Directory, PRIVATE_DIRECTORY};
-use pickbox_raft::terminal::{shell_path, shell_word};
-use pickbox_store::ignored::{IGNORE_FILE, encoding};
+use pickbox_hooks::management::find_program;
+use pickbox_support::terminal::{shell_path, shell_word};
+use pickbox_types::ignored::{IGNORE_FILE, encoding};
 use serde::{Deserialize, Serialize};
 
 use crate::service::open_directory;
-use pickbox_hooks::management::find_program;
 
 const MODE_BITS: u32 = 0o7777;
 const SAMPLE_NAMES: usize = 5;

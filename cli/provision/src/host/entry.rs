@@ -5,15 +5,14 @@ use std::path::{Path, PathBuf};
 
 use pickbox_admin::StatusReport;
 use pickbox_admin::client::Target;
-use pickbox_base::Host;
 use pickbox_base::exit::CliError;
-use pickbox_base::files;
 use pickbox_base::settings::config::{SETTINGS_DIR, holds_state};
+use pickbox_base::{Host, files};
 use pickbox_client::ask::fetch_status;
 use pickbox_client::preview::Preview;
-use pickbox_raft::terminal::shell_path;
 use pickbox_raft::token::{Token, TokenKind};
 use pickbox_setup::for_hosts::{FolderSettings, FolderSetup, HostFlags};
+use pickbox_support::terminal::shell_path;
 
 use super::file::SavedFolder;
 use crate::installed_folder::InstalledFolder;

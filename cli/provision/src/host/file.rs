@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use pickbox_base::exit::CliError;
 use pickbox_base::installed::instance::Instance;
 use pickbox_base::text::text_input;
-use pickbox_raft::terminal::shell_path;
 use pickbox_setup::for_hosts::FolderSettings;
+use pickbox_support::terminal::shell_path;
 use serde::{Deserialize, Serialize};
 
 use super::directories::{LocalDirectory, Ownership};

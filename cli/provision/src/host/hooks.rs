@@ -8,16 +8,16 @@ use pickbox_base::exit::CliError;
 use pickbox_hooks::definition::HookDefinition;
 use pickbox_hooks::hook::HookJob;
 use pickbox_hooks::live_link::LiveLink;
+use pickbox_hooks::management::{RunBy, find_program, flags_of, install, run_until};
 use pickbox_hooks::readers::files_naming;
 use pickbox_hooks::registry::{HookFiles, HookRegistry};
-use pickbox_raft::clock;
-use pickbox_raft::terminal::shell_path;
-use pickbox_store::hook_status::is_hook_name;
+use pickbox_support::clock;
+use pickbox_support::terminal::shell_path;
+use pickbox_types::hook_status::is_hook_name;
 use serde::{Deserialize, Serialize};
 
 use super::outside::named_files;
 use super::programs::{SavedProgram, is_running};
-use pickbox_hooks::management::{RunBy, find_program, flags_of, install, run_until};
 
 pub(super) const RUNNER: &str = "pickbox-hooks.service";
 

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use pickbox_base::exit::CliError;
 use pickbox_base::files::{self, Directory};
 use pickbox_client::physical;
-use pickbox_raft::terminal::shell_path;
 use pickbox_supervisor::settings::{BYTES_MAX, ENTRIES_MAX};
+use pickbox_support::terminal::shell_path;
 
 /// A new host makes its own files in these directories (file-hierarchy(7)).
 const VOLATILE: [&str; 6] = ["/dev", "/proc", "/run", "/sys", "/var/cache", "/var/log"];

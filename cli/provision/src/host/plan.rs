@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use pickbox_base::exit::CliError;
 use pickbox_hooks::registry::HookRegistry;
-use pickbox_raft::terminal::shell_path;
+use pickbox_support::terminal::shell_path;
 
 use super::directories::Ownership;
 use super::entry::{Entry, FolderEntry, RestoreStage};

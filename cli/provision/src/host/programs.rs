@@ -12,9 +12,9 @@ use pickbox_base::Host;
 use pickbox_base::files::resolve;
 use pickbox_client::physical;
 use pickbox_hooks::readers::files_naming;
-use pickbox_raft::terminal::shell_path;
-use pickbox_store::content_id::ContentId;
-use pickbox_store::services::is_service_name;
+use pickbox_support::terminal::shell_path;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::services::is_service_name;
 use serde::{Deserialize, Serialize};
 
 use super::outside::can_be_copied;

@@ -11,11 +11,11 @@ use pickbox_base::text::output::say;
 use pickbox_client::Session;
 use pickbox_client::ask::ask_ok;
 use pickbox_client::rules::read_rules;
-use pickbox_raft::terminal::shell_path;
-use pickbox_store::pattern::Pattern;
-use pickbox_store::rules::{Assignment, RuleChange, RuleKey, RuleSet};
-use pickbox_store::snapshots::SnapshotChange;
-use pickbox_store::writers::WriterStatus;
+use pickbox_support::terminal::shell_path;
+use pickbox_types::pattern::Pattern;
+use pickbox_types::rules::{Assignment, RuleChange, RuleKey, RuleSet};
+use pickbox_types::snapshots::SnapshotChange;
+use pickbox_types::writers::WriterStatus;
 use serde::{Deserialize, Serialize};
 
 /// A rule, written `KEY=VALUE PATTERN`.

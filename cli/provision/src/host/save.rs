@@ -12,8 +12,8 @@ use pickbox_client::ask::fetch_status;
 use pickbox_client::{physical, running_daemons};
 use pickbox_hooks::readers::files_naming;
 use pickbox_hooks::registry::{HookFiles, HookRegistry};
-use pickbox_raft::terminal::shell_path;
-use pickbox_store::problem_kind::ProblemKind;
+use pickbox_support::terminal::shell_path;
+use pickbox_types::problem_kind::ProblemKind;
 
 use super::archive;
 use super::directories::{LocalDirectory, Ownership, ignored_by_name, sample_of};

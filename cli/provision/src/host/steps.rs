@@ -8,20 +8,20 @@ use pickbox_base::exit::CliError;
 use pickbox_base::steps::{Procedure, Transcript};
 use pickbox_base::text::output::say;
 use pickbox_client::barrier::Barrier;
+use pickbox_client::progress::with_progress;
 use pickbox_hooks::registry::HookRegistry;
-use pickbox_raft::clock;
-use pickbox_raft::terminal::{shell_path, shell_word};
+use pickbox_raft_core::ids::Index;
 use pickbox_setup::for_hosts::FolderSettings;
 use pickbox_setup::start_hook_runner;
-use pickbox_store::files::Index;
-use pickbox_store::name::RelPath;
+use pickbox_support::clock;
+use pickbox_support::terminal::{shell_path, shell_word};
+use pickbox_types::name::RelPath;
 
 use super::directories::{LocalDirectory, Ownership};
 use super::entry::{Entry, FolderEntry, RestoreStage};
 use super::hooks::{RUNNER, SavedHook, run_all};
 use super::programs::{SavedProgram, is_running};
 use crate::service::{SavedData, SavedService, has_entries, open_directory};
-use pickbox_client::progress::with_progress;
 
 #[derive(Debug)]
 pub(super) enum Step<'a> {

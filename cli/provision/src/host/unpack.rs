@@ -12,10 +12,10 @@ use pickbox_base::files::{
     Directory, PRIVATE_DIRECTORY, PRIVATE_FILE, PUBLIC_DIRECTORY, Replacement,
 };
 use pickbox_base::text::time_text;
-use pickbox_raft::clock;
 use pickbox_raft::identity::random_u64;
-use pickbox_raft::terminal::shell_path;
 use pickbox_supervisor::settings::{Body, Entry};
+use pickbox_support::clock;
+use pickbox_support::terminal::shell_path;
 
 use super::archive::Archive;
 use super::differences::Target;

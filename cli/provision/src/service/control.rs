@@ -10,10 +10,10 @@ use pickbox_base::text::output::{say, show_json, show_text};
 use pickbox_client::SharedFlags;
 use pickbox_client::ask::fetch_status;
 use pickbox_client::services::{change_service, fetch_listed, fetch_service};
-use pickbox_raft::clock;
-use pickbox_raft::terminal::shell_word;
-use pickbox_store::requests::Freshness;
-use pickbox_store::services::{
+use pickbox_support::clock;
+use pickbox_support::terminal::shell_word;
+use pickbox_types::requests::Freshness;
+use pickbox_types::services::{
     MoveFailure, ServiceAction, ServiceDetails, ServiceOrder, ServiceRecord, Turn, TurnEnd,
     TurnPhase,
 };

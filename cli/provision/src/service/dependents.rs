@@ -10,9 +10,9 @@ use pickbox_base::text::output::say;
 use pickbox_client::Session;
 use pickbox_client::ask::fetch_status;
 use pickbox_client::services::fetch_listed;
-use pickbox_raft::terminal::shell_word;
-use pickbox_store::requests::Freshness;
-use pickbox_store::writers::WriterStatus;
+use pickbox_support::terminal::shell_word;
+use pickbox_types::requests::Freshness;
+use pickbox_types::writers::WriterStatus;
 
 use super::control::TIMEOUT;
 use super::lookup::FoundService;

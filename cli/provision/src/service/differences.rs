@@ -1,8 +1,8 @@
 //! What the commands of `pickbox service` say of hosts whose `--settings` differ.
 
 use pickbox_admin::problems::{difference_words, trees_words};
-use pickbox_raft::terminal::{escaped, shell_word};
-use pickbox_store::services::SettingsDifference;
+use pickbox_support::terminal::{escaped, shell_word};
+use pickbox_types::services::SettingsDifference;
 
 use super::lookup::FoundService;
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use pickbox_admin::service_words::turn_words;
 use pickbox_base::exit::CliError;
-use pickbox_store::services::{ServiceDetails, ServiceRecord, Turn};
 use pickbox_supervisor::{local_check_failure, local_part_failure};
+use pickbox_types::services::{ServiceDetails, ServiceRecord, Turn};
 
 use super::control::after;
 use super::lookup::FoundService;

@@ -16,10 +16,10 @@ use pickbox_base::text::subject::advised;
 use pickbox_base::text::time_text;
 use pickbox_client::services::fetch_listed;
 use pickbox_client::{Session, SharedFlags};
-use pickbox_store::problem_kind::ProblemKind;
-use pickbox_store::requests::Freshness;
-use pickbox_store::services::Maintenance;
-use pickbox_store::writers::WriterStatus;
+use pickbox_types::problem_kind::ProblemKind;
+use pickbox_types::requests::Freshness;
+use pickbox_types::services::Maintenance;
+use pickbox_types::writers::WriterStatus;
 use serde::Serialize;
 
 use super::differences::files_words;

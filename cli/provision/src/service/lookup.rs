@@ -2,8 +2,8 @@
 
 use pickbox_base::exit::CliError;
 use pickbox_client::{LocatedService, Session, SharedFlags, find_service};
-use pickbox_store::requests::Freshness;
-use pickbox_store::services::ServiceRecord;
+use pickbox_types::requests::Freshness;
+use pickbox_types::services::ServiceRecord;
 
 /// A service, and the node of its folder.
 #[derive(Debug)]

@@ -10,9 +10,9 @@ use pickbox_base::text::subject::advised;
 use pickbox_base::text::{duration, time_text};
 use pickbox_client::SharedFlags;
 use pickbox_client::services::fetch_listed;
-use pickbox_raft::terminal::shell_word;
-use pickbox_store::requests::Freshness;
-use pickbox_store::services::{
+use pickbox_support::terminal::shell_word;
+use pickbox_types::requests::Freshness;
+use pickbox_types::services::{
     ListedService, MAINTENANCE_MAX, Maintenance, MaintenanceStep, ServiceAction, ServiceOrder,
 };
 

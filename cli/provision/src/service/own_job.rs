@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use pickbox_base::exit::CliError;
 use pickbox_base::text::output::say;
-use pickbox_raft::terminal::shell_word;
-use pickbox_store::services::{ServiceRecord, TurnEnd};
 use pickbox_supervisor::CallingJob;
+use pickbox_support::terminal::shell_word;
+use pickbox_types::services::{ServiceRecord, TurnEnd};
 
 use super::lookup::FoundService;
 
@@ -67,9 +67,9 @@ impl FoundService {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_store::cuts::CutMode;
-    use pickbox_store::files::Index;
-    use pickbox_store::services::{Turn, TurnPhase};
+    use pickbox_raft_core::ids::Index;
+    use pickbox_types::cuts::CutMode;
+    use pickbox_types::services::{Turn, TurnPhase};
 
     use super::*;
 

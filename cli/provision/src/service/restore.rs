@@ -6,7 +6,7 @@ use argh::{ArgsInfo, FromArgs};
 use pickbox_base::exit::CliError;
 use pickbox_base::text::duration;
 use pickbox_client::SharedFlags;
-use pickbox_store::services::{ServiceAction, ServiceOrder, ServiceRecord};
+use pickbox_types::services::{ServiceAction, ServiceOrder, ServiceRecord};
 
 use super::control::{TIMEOUT, after};
 use super::lookup::{FoundService, find};

@@ -8,20 +8,20 @@ use pickbox_admin::StatusReport;
 use pickbox_admin::node_report::Reached;
 use pickbox_admin::status::MemberRole;
 use pickbox_base::exit::CliError;
+use pickbox_base::steps::Transcript;
 use pickbox_base::text::subject;
 use pickbox_client::{SharedFlags, physical};
-use pickbox_raft::terminal::shell_word;
 use pickbox_setup::UndoneNode;
-use pickbox_store::name::RelPath;
-use pickbox_store::services::ServiceRecord;
-use pickbox_store::writers::WriterStatus;
+use pickbox_support::terminal::shell_word;
+use pickbox_types::name::RelPath;
+use pickbox_types::services::ServiceRecord;
+use pickbox_types::writers::WriterStatus;
 
 use super::dependents::{services, successor};
 use super::local;
 use super::local::node::LocalNode;
 use super::local::note::Note;
 use super::remove::{Intent, Removal};
-use pickbox_base::steps::Transcript;
 
 /// The time for one move or stop. A package manager may be waiting.
 const TIMEOUT: Duration = Duration::from_mins(4);

@@ -6,10 +6,11 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use pickbox_raft::terminal::shell_path;
-use pickbox_store::folder::{Dir, Folder, Kind};
-use pickbox_store::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE, Ignored, Rules, is_own};
-use pickbox_store::name::{Name, RelPath};
+use pickbox_fs::{Dir, Folder};
+use pickbox_support::terminal::shell_path;
+use pickbox_types::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE, Ignored, Rules, is_own};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::stat::Kind;
 
 use super::Check;
 

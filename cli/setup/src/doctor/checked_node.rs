@@ -10,7 +10,7 @@ use pickbox_base::installed::instance::Instance;
 use pickbox_base::installed::nodes::InstalledNode;
 use pickbox_base::settings::config::{Configuration, Variables, holds_state};
 use pickbox_client::ask::ADDRESS_DEFAULT;
-use pickbox_raft::terminal::shell_word;
+use pickbox_support::terminal::shell_word;
 
 use super::DoctorArguments;
 use crate::host::Host;

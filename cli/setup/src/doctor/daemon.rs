@@ -9,8 +9,8 @@ use pickbox_admin::advice::{Adviser, Place, Route};
 use pickbox_base::exit::CliError;
 use pickbox_base::settings::options::ADMIN_PORT_ABOVE;
 use pickbox_client::ask;
-use pickbox_raft::clock;
 use pickbox_store::agreed::level::VERSION;
+use pickbox_support::clock;
 
 use super::{Check, CheckedNode};
 

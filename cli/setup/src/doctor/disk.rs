@@ -12,10 +12,10 @@ use std::time::Duration;
 use pickbox_base::files::{Directory, PRIVATE_DIRECTORY, PRIVATE_FILE};
 use pickbox_base::installed::mark::adviser_of;
 use pickbox_daemon::joining;
-use pickbox_raft::clock;
-use pickbox_raft::terminal::shell_path;
-use pickbox_store::folder::Folder;
-use pickbox_store::ignored::OWN;
+use pickbox_fs::Folder;
+use pickbox_support::clock;
+use pickbox_support::terminal::shell_path;
+use pickbox_types::ignored::OWN;
 use rustix::fs::{
     Mode, OFlags, RenameFlags, XattrFlags, fsetxattr, ioctl_ficlone, ioctl_getflags, open,
     renameat_with, statfs, statvfs,

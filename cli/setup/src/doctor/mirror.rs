@@ -11,8 +11,8 @@ use pickbox_base::settings::options::default_state_dir;
 use pickbox_client::ask::fetch_status;
 use pickbox_client::physical;
 use pickbox_mirror::is_of_mirror;
-use pickbox_raft::terminal::shell_path;
-use pickbox_store::mirror_status::MirrorStatus;
+use pickbox_support::terminal::shell_path;
+use pickbox_types::mirror_status::MirrorStatus;
 
 use super::{Check, DoctorArguments, disk, host};
 

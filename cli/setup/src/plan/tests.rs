@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use pickbox_base::installed::instance::Instance;
 use pickbox_base::settings::options::{OptionalPort, PortOrigin};
 use pickbox_base::settings::system_paths::SystemPaths;
-use pickbox_raft::core::ids::{ClusterId, Fingerprint};
 use pickbox_raft::token::Token;
-use pickbox_store::owner::OwnerRule;
+use pickbox_raft_core::ids::{ClusterId, Fingerprint};
+use pickbox_types::owner::OwnerRule;
 
 use super::*;
 use crate::addresses;

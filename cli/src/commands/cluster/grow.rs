@@ -9,7 +9,7 @@ use pickbox_base::exit::{CliError, Exit};
 use pickbox_base::settings::options::ADMIN_PORT_ABOVE;
 use pickbox_base::text::output::say;
 use pickbox_client::ask;
-use pickbox_raft::terminal::shell_path;
+use pickbox_support::terminal::shell_path;
 
 use super::layout::{Layout, LocalNode, Ports, admin_host};
 use super::process::{self, LaunchMode};

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use pickbox_base::exit::CliError;
 use pickbox_base::settings::options::{ADMIN_PORT_ABOVE, default_state_dir};
 use pickbox_base::text::text_input;
-use pickbox_raft::terminal::shell_path;
+use pickbox_support::terminal::shell_path;
 use serde::{Deserialize, Serialize};
 
 use super::settings::Settings;

@@ -12,8 +12,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use pickbox_base::exit::CliError;
-use pickbox_raft::clock;
-use pickbox_raft::terminal::shell_word;
+use pickbox_support::clock;
+use pickbox_support::terminal::shell_word;
 use rustix::net::sockopt::socket_peercred;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 

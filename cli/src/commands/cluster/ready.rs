@@ -7,9 +7,9 @@ use pickbox_admin::status::Role;
 use pickbox_base::exit::CliError;
 use pickbox_base::text::output::say;
 use pickbox_client::ask;
-use pickbox_raft::clock;
-use pickbox_raft::terminal::shell_path;
-use pickbox_store::problem_kind::ProblemKind;
+use pickbox_support::clock;
+use pickbox_support::terminal::shell_path;
+use pickbox_types::problem_kind::ProblemKind;
 
 use super::layout::LocalNode;
 use super::process::{Started, last_log_lines};

@@ -7,7 +7,7 @@ use pickbox_admin::status::Role;
 use pickbox_base::exit::{CliError, Exit};
 use pickbox_base::text::output::say;
 use pickbox_client::ask;
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use super::layout::{Layout, LocalNode};
 use super::process::{self, LaunchMode, Started};

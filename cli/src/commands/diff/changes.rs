@@ -3,9 +3,9 @@
 use std::cmp::Ordering;
 use std::collections::{HashMap, HashSet};
 
-use pickbox_store::name::RelPath;
-use pickbox_store::past::PastEntry;
-use pickbox_store::record::FileId;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::PastEntry;
+use pickbox_types::record::FileId;
 
 use crate::shared::history::difference::{EntryAt, is_renamed};
 
@@ -94,9 +94,9 @@ pub(super) fn by_identity(paths: &[PathDifference]) -> Vec<TreeChange<'_>> {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_store::content_id::ContentId;
-    use pickbox_store::files::Index;
-    use pickbox_store::record::{Attributes, Body};
+    use pickbox_raft_core::ids::Index;
+    use pickbox_types::content_id::ContentId;
+    use pickbox_types::record::{Attributes, Body};
 
     use super::*;
 

@@ -16,10 +16,10 @@ use pickbox_base::text::output::{
 use pickbox_client::ask::freshness;
 use pickbox_client::moment::AtArgument;
 use pickbox_client::{Access, NodeClient, SharedFlags, failed, open_service_or_path};
-use pickbox_raft::terminal::escaped;
 use pickbox_restore::part::Part;
-use pickbox_store::past::PastEntry;
-use pickbox_store::record::Body;
+use pickbox_support::terminal::escaped;
+use pickbox_types::past::PastEntry;
+use pickbox_types::record::Body;
 use serde::Serialize;
 
 use self::changes::{PathEntry, TreeChange, by_identity, by_path};

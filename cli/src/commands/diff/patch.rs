@@ -4,10 +4,10 @@ use std::collections::{HashMap, HashSet};
 use std::fmt::Write;
 
 use pickbox_base::text::unified_diff::hunks;
-use pickbox_raft::terminal::is_misleading;
-use pickbox_store::name::RelPath;
-use pickbox_store::past::PastEntry;
-use pickbox_store::record::{Body, FileId};
+use pickbox_support::terminal::is_misleading;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::PastEntry;
+use pickbox_types::record::{Body, FileId};
 
 use super::changes::PathDifference;
 use crate::shared::history::difference::EntryAt;

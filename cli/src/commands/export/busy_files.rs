@@ -1,4 +1,4 @@
-//! Reads the busy files of a tree before all others. The nodes give up an [interim](pickbox_store::interim) version
+//! Reads the busy files of a tree before all others. The nodes give up an [interim](pickbox_types::interim) version
 //! within seconds, and an export may take hours to reach it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,12 +8,12 @@ use std::path::PathBuf;
 use pickbox_admin::node::Freshness;
 use pickbox_checkout::GrowingFile;
 use pickbox_client::NodeClient;
-use pickbox_store::content_id::ContentId;
-use pickbox_store::folder::{File, Folder, free_bytes};
-use pickbox_store::interim::{BRIEF_MS, PATCHED_BYTES_MIN};
-use pickbox_store::name::Name;
-use pickbox_store::past::{ChangeOrder, ChangeQuery};
-use pickbox_store::record::Body;
+use pickbox_fs::{File, Folder, free_bytes};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::interim::{BRIEF_MS, PATCHED_BYTES_MIN};
+use pickbox_types::name::Name;
+use pickbox_types::past::{ChangeOrder, ChangeQuery};
+use pickbox_types::record::Body;
 
 use crate::shared::history::view::PastView;
 

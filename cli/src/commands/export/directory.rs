@@ -6,12 +6,12 @@ use std::path::Path;
 use pickbox_base::exit::CliError;
 use pickbox_base::files::{Directory, PRIVATE_DIRECTORY};
 use pickbox_checkout::{HostUser, Shortfalls, TreeWriter, WriteError};
-use pickbox_raft::terminal::shell_path;
+use pickbox_fs::{Accounts, Folder};
 use pickbox_restore::holes::DataParts;
-use pickbox_store::folder::{Accounts, Folder};
-use pickbox_store::name::RelPath;
-use pickbox_store::owner::AccountMapping;
-use pickbox_store::record::{Attributes, Body};
+use pickbox_support::terminal::shell_path;
+use pickbox_types::name::RelPath;
+use pickbox_types::owner::AccountMapping;
+use pickbox_types::record::{Attributes, Body};
 
 use super::sink::TreeSink;
 

@@ -22,12 +22,12 @@ use pickbox_checkout::Shortfalls;
 use pickbox_client::ask::freshness;
 use pickbox_client::moment::AtArgument;
 use pickbox_client::{Access, LocatedService, Session, SharedFlags, find_service, service_or_path};
-use pickbox_raft::terminal::shell_path;
+use pickbox_raft_core::ids::Index;
 use pickbox_restore::archive::Archive;
-use pickbox_store::files::Index;
-use pickbox_store::name::RelPath;
-use pickbox_store::past::At;
-use pickbox_store::snapshots::SnapshotChange;
+use pickbox_support::terminal::shell_path;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::At;
+use pickbox_types::snapshots::SnapshotChange;
 use serde::Serialize;
 
 use self::copier::{CopyTally, TreeCopy};

@@ -5,8 +5,8 @@ use std::io::{self, Write};
 use pickbox_base::exit::CliError;
 use pickbox_restore::archive::Archive;
 use pickbox_restore::holes::DataParts;
-use pickbox_store::name::RelPath;
-use pickbox_store::record::{Attributes, Body};
+use pickbox_types::name::RelPath;
+use pickbox_types::record::{Attributes, Body};
 
 /// Receives the entries of a tree, each directory directly before its contents. After an error it gets no
 /// further call.

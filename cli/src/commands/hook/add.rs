@@ -15,9 +15,9 @@ use pickbox_hooks::hook::HookJob;
 use pickbox_hooks::live_link::absolute_link;
 use pickbox_hooks::management::{checked_hooks, find_place, find_program, store};
 use pickbox_hooks::registry::{HookRegistry, covered_folders, no_folder};
-use pickbox_raft::terminal::shell_path;
 use pickbox_setup::start_hook_runner;
-use pickbox_store::name::RelPath;
+use pickbox_support::terminal::shell_path;
+use pickbox_types::name::RelPath;
 use serde::Serialize;
 
 use super::arguments::AddHook;

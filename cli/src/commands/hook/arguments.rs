@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_base::text::duration::parse;
-use pickbox_store::hook_status::is_hook_name;
+use pickbox_types::hook_status::is_hook_name;
 
 /// Run commands when files change or a problem appears. Root defines these hooks on each host; they are never
 /// replicated.

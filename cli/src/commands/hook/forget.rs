@@ -8,11 +8,11 @@ use pickbox_base::exit::{CliError, Exit};
 use pickbox_base::text::output::{show_json, show_text};
 use pickbox_client::ask::ask_ok;
 use pickbox_client::{HostFolders, SharedFlags, StatusPoll};
-use pickbox_raft::clock;
 use pickbox_raft::identity::check_name;
-use pickbox_raft::terminal::shell_word;
-use pickbox_store::hook_roster::HostHook;
-use pickbox_store::hook_status::HookStatus;
+use pickbox_support::clock;
+use pickbox_support::terminal::shell_word;
+use pickbox_types::hook_roster::HostHook;
+use pickbox_types::hook_status::HookStatus;
 
 /// How long the command waits for the status to show the change.
 const PATIENCE: Duration = Duration::from_secs(3);

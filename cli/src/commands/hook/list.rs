@@ -16,8 +16,8 @@ use pickbox_hooks::definition::{HookDefinition, path_word};
 use pickbox_hooks::management::flags_of;
 use pickbox_hooks::registry::{HookFiles, HookRegistry, target_of};
 use pickbox_hooks::unstarted;
-use pickbox_raft::terminal::shell_path;
-use pickbox_store::hook_status::{HookState, HookStatus, HookTrigger};
+use pickbox_support::terminal::shell_path;
+use pickbox_types::hook_status::{HookState, HookStatus, HookTrigger};
 use serde::Serialize;
 
 /// The hooks of one folder.

@@ -13,11 +13,10 @@ use pickbox_admin::files::client::PartialFlush;
 use pickbox_base::exit::CliError;
 use pickbox_client::Session;
 use pickbox_client::barrier::{Barrier, TIMEOUT_MIN};
-use pickbox_raft::clock;
-use pickbox_store::name::RelPath;
+use pickbox_fs::processes::{lineage, written_below};
+use pickbox_support::clock;
+use pickbox_types::name::RelPath;
 use pickbox_watch::CloseWatch;
-
-use pickbox_store::folder::processes::{lineage, written_below};
 
 /// The node reports a file as open from its first write on, which may come between two questions.
 const TRIES: usize = 3;

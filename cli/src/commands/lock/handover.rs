@@ -14,10 +14,10 @@ use pickbox_base::exit::CliError;
 use pickbox_client::ask::fetch_status;
 use pickbox_client::barrier::{Barrier, PAUSE, TIMEOUT_MIN, is_about_files};
 use pickbox_client::is_older;
-use pickbox_raft::clock;
-use pickbox_store::agreed::level::Version;
-use pickbox_store::name::RelPath;
 use pickbox_supervisor::start_without_signals;
+use pickbox_support::clock;
+use pickbox_types::level::Version;
+use pickbox_types::name::RelPath;
 
 use super::bystanders::Bystanders;
 

@@ -4,7 +4,7 @@ use pickbox_admin::files::{Ended, HistoryPage};
 use pickbox_admin::node::{Freshness, VersionReport};
 use pickbox_base::exit::CliError;
 use pickbox_client::NodeClient;
-use pickbox_store::name::RelPath;
+use pickbox_types::name::RelPath;
 
 use crate::shared::history::tree::{DIRECTORY, Past, Reading, Tree, version_line};
 

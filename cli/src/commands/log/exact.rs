@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use pickbox_raft_core::ids::Index;
 use pickbox_restore::trail::Trail;
 use pickbox_restore::{NotedChange, PastSource};
-use pickbox_store::files::Index;
-use pickbox_store::history_rows::HistoryKey;
-use pickbox_store::name::RelPath;
-use pickbox_store::past::PastChange;
+use pickbox_types::history_rows::HistoryKey;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::PastChange;
 
 /// A search for changes, from the newest backwards.
 pub(super) struct ChangeSearch<'a> {

@@ -3,8 +3,8 @@
 use pickbox_admin::files::EntryReport;
 use pickbox_admin::holds::ReportedPath;
 use pickbox_admin::node::{VersionReport, VersionState};
-use pickbox_store::name::RelPath;
-use pickbox_store::past::{ChangeNote, PastChange, PastEntry};
+use pickbox_types::name::RelPath;
+use pickbox_types::past::{ChangeNote, PastChange, PastEntry};
 use serde::Serialize;
 
 use crate::shared::history::difference::{in_words, is_renamed};

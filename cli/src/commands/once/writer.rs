@@ -10,11 +10,11 @@ use pickbox_admin::Code;
 use pickbox_base::exit::CliError;
 use pickbox_client::ask::fetch_status;
 use pickbox_client::{NodeClient, Session, failed, physical};
-use pickbox_raft::clock;
-use pickbox_raft::terminal::shell_word;
-use pickbox_store::folder::bind_sources;
-use pickbox_store::services::ServiceState;
-use pickbox_store::writers::WriterStatus;
+use pickbox_fs::bind_sources;
+use pickbox_support::clock;
+use pickbox_support::terminal::shell_word;
+use pickbox_types::services::ServiceState;
+use pickbox_types::writers::WriterStatus;
 
 /// The pause between two looks at the key. The shortest key lasts longer.
 const PAUSE: Duration = Duration::from_millis(400);

@@ -69,7 +69,7 @@ fn modified(side: &SideReport) -> Option<(i64, u32)> {
 #[cfg(test)]
 mod tests {
     use pickbox_admin::conflicts::CopyPath;
-    use pickbox_store::name::RelPath;
+    use pickbox_types::name::RelPath;
     use proptest::prelude::*;
 
     use super::*;

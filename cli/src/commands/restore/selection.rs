@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pickbox_admin::node::{VersionReport, VersionState};
 use pickbox_restore::LeftReason;
 use pickbox_restore::put_back::PAUSE_MS;
-use pickbox_store::name::RelPath;
+use pickbox_types::name::RelPath;
 
 use crate::shared::history::times::Times;
 

@@ -11,12 +11,12 @@ use pickbox_base::exit::CliError;
 use pickbox_base::text::output::Progress;
 use pickbox_client::ask::fetch_status;
 use pickbox_client::{Session, StatusPoll};
-use pickbox_raft::clock;
-use pickbox_store::history_status::{HistoryStatus, SnapshotGap};
-use pickbox_store::name::RelPath;
-use pickbox_store::past::{At, Depth, ForgottenFiles};
-use pickbox_store::record::Body;
-use pickbox_store::snapshots::{NamedSnapshot, SnapshotName};
+use pickbox_support::clock;
+use pickbox_types::history_status::{HistoryStatus, SnapshotGap};
+use pickbox_types::name::RelPath;
+use pickbox_types::past::{At, Depth, ForgottenFiles};
+use pickbox_types::record::Body;
+use pickbox_types::snapshots::{NamedSnapshot, SnapshotName};
 use serde::Serialize;
 
 /// How long `list` waits for nodes that have not checked the newest snapshot yet.

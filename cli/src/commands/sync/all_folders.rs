@@ -6,7 +6,7 @@ use pickbox_admin::Code;
 use pickbox_base::exit::{CliError, Exit};
 use pickbox_base::text::output::{say, show_text};
 use pickbox_client::{HostFolders, PathTrace, Session, SharedFlags, folder_flags};
-use pickbox_store::name::RelPath;
+use pickbox_types::name::RelPath;
 
 use super::job::SyncJob;
 use crate::shared::folder_failure;

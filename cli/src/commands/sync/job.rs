@@ -6,9 +6,9 @@ use pickbox_base::exit::{CliError, Exit};
 use pickbox_base::text::output::show;
 use pickbox_client::Session;
 use pickbox_client::ask::Output;
-use pickbox_raft::clock;
-use pickbox_raft::terminal::shell_word;
-use pickbox_store::name::RelPath;
+use pickbox_support::clock;
+use pickbox_support::terminal::shell_word;
+use pickbox_types::name::RelPath;
 
 use super::still_ignored;
 use crate::shared::path_reports;

@@ -7,8 +7,8 @@ use pickbox_admin::client::Target;
 use pickbox_admin::node_report::{NodeReport, Reached};
 use pickbox_base::exit::CliError;
 use pickbox_client::StatusPoll;
-use pickbox_store::name::RelPath;
-use pickbox_store::problem_kind::ProblemKind;
+use pickbox_types::name::RelPath;
+use pickbox_types::problem_kind::ProblemKind;
 
 /// Looks for such files at or below a path, in reports that include the entry `index`.
 pub(crate) fn check(

@@ -1,8 +1,8 @@
 //! How two states of one file differ.
 
-use pickbox_store::name::RelPath;
-use pickbox_store::past::PastEntry;
-use pickbox_store::record::Body;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::PastEntry;
+use pickbox_types::record::Body;
 
 use super::rights::RightsReport;
 

@@ -1,8 +1,8 @@
 //! Owners, access lists and extended attributes as text.
 
 use pickbox_restore::rights::list_text;
-use pickbox_store::owner::{Account, Owner};
-use pickbox_store::record::Attributes;
+use pickbox_types::owner::{Account, Owner};
+use pickbox_types::record::Attributes;
 use serde::Serialize;
 
 /// The attributes that `STAT` does not report.

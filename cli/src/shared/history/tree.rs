@@ -8,7 +8,7 @@ use pickbox_admin::files::{Ended, EntryReport, HistoryPage, PastReport};
 use pickbox_admin::node::{Freshness, VersionReport, VersionState};
 use pickbox_base::exit::CliError;
 use pickbox_client::NodeClient;
-use pickbox_store::name::{Name, RelPath};
+use pickbox_types::name::{Name, RelPath};
 
 /// A directory with its history.
 #[derive(Debug, Default)]

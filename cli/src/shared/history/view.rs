@@ -5,9 +5,9 @@ use pickbox_admin::node::Freshness;
 use pickbox_base::exit::CliError;
 use pickbox_client::moment::AtArgument;
 use pickbox_client::{Access, NodeClient, Session, WrittenPath};
-use pickbox_store::name::RelPath;
-use pickbox_store::past::{Moment, PastEntry};
-use pickbox_store::record::Body;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::{Moment, PastEntry};
+use pickbox_types::record::Body;
 
 /// What a path of the command line named at a moment.
 #[derive(Debug)]

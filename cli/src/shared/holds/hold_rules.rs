@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_store::ignored::line_for;
-use pickbox_store::name::RelPath;
+use pickbox_types::ignored::line_for;
+use pickbox_types::name::RelPath;
 
 /// A hold that needs more rules than this is no routine.
 const PATTERNS_MAX: usize = 4;

@@ -10,12 +10,12 @@ use pickbox_base::exit::CliError;
 use pickbox_base::text::output::{harmless, say};
 use pickbox_client::NodeClient;
 use pickbox_client::ask::fetch_status;
+use pickbox_raft_core::ids::Index;
 use pickbox_restore::batches::Achieved;
 use pickbox_restore::{ChangeReader, Task, Verb};
-use pickbox_store::files::Index;
-use pickbox_store::name::RelPath;
-use pickbox_store::node_status::Hold;
-use pickbox_store::past::{ChangeOrder, ChangeQuery, ChangeScope};
+use pickbox_types::name::RelPath;
+use pickbox_types::node_status::Hold;
+use pickbox_types::past::{ChangeOrder, ChangeQuery, ChangeScope};
 
 use super::job::JobRun;
 use crate::shared::holds::all_paths;

@@ -8,15 +8,15 @@ use pickbox_admin::Code;
 use pickbox_base::exit::CliError;
 use pickbox_base::text::output::{Progress, say};
 use pickbox_client::NodeClient;
+use pickbox_client::progress::with_progress;
+use pickbox_raft_core::ids::Index;
 use pickbox_restore::Task;
 use pickbox_restore::batches::{
     Achieved, LARGE_BYTES_MAX, NotSent, TaskBatch, TaskRefusal, carry_out,
 };
-use pickbox_store::files::{Index, Step, Transaction};
-use pickbox_store::record::Body;
-use pickbox_store::restoring::JobMark;
-
-use pickbox_client::progress::with_progress;
+use pickbox_types::files::{Step, Transaction};
+use pickbox_types::record::Body;
+use pickbox_types::restoring::JobMark;
 
 /// A node that has refused a file removes old versions. It gets so many pauses for that.
 const SPACE_PAUSES: usize = 50;

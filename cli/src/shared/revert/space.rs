@@ -10,7 +10,7 @@ use pickbox_base::text::output::say;
 use pickbox_client::NodeClient;
 use pickbox_restore::Task;
 use pickbox_restore::room::{Fit, NodeRoom, Shortage, WayBack, fit};
-use pickbox_store::snapshots::SnapshotChange;
+use pickbox_types::snapshots::SnapshotChange;
 
 use super::job::JobRun;
 

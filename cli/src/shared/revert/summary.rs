@@ -10,8 +10,8 @@ use pickbox_base::text::time_text;
 use pickbox_client::Session;
 use pickbox_restore::batches::{Achieved, TaskRefusal};
 use pickbox_restore::{LeftPath, LeftReason, PathChange, Verb};
-use pickbox_store::name::RelPath;
-use pickbox_store::record::Body;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::Body;
 use serde::Serialize;
 
 /// How many changed paths the output names.

@@ -18,9 +18,9 @@ use pickbox_client::StatusPoll;
 use pickbox_client::services::fetch_rules;
 use pickbox_hooks::recipients::defined_hooks;
 use pickbox_hooks::{Route, unstarted};
-use pickbox_raft::clock;
-use pickbox_store::hook_status::{HookState, HookStatus, HookStep, HookTrigger};
-use pickbox_store::name::RelPath;
+use pickbox_support::clock;
+use pickbox_types::hook_status::{HookState, HookStatus, HookStep, HookTrigger};
+use pickbox_types::name::RelPath;
 
 /// A node reuses the reports of the others for a moment. Even the shortest wait outlasts that.
 const SHORTEST: Duration = Duration::from_millis(400);
@@ -268,8 +268,8 @@ fn behind_line(node: &str, hook: &HookStatus) -> String {
 #[cfg(test)]
 mod tests {
     use pickbox_admin::status::MemberRole;
-    use pickbox_store::hook_status::HookFailure;
-    use pickbox_store::node_status::NodeStatus;
+    use pickbox_types::hook_status::HookFailure;
+    use pickbox_types::node_status::NodeStatus;
     use proptest::prelude::*;
 
     use super::*;

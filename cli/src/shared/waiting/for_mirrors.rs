@@ -6,9 +6,9 @@ use pickbox_admin::advice::inert;
 use pickbox_admin::client::Target;
 use pickbox_base::exit::CliError;
 use pickbox_client::StatusPoll;
-use pickbox_raft::clock;
-use pickbox_store::mirror_status::MirrorStatus;
-use pickbox_store::name::RelPath;
+use pickbox_support::clock;
+use pickbox_types::mirror_status::MirrorStatus;
+use pickbox_types::name::RelPath;
 
 /// A node reuses the reports of the others for a moment. Even the shortest wait outlasts that.
 const SHORTEST: Duration = Duration::from_millis(400);
@@ -93,7 +93,7 @@ fn lack(mirror: &MirrorStatus, goal: &MirrorGoal) -> Option<Lack> {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_store::mirror_status::MirrorHooks;
+    use pickbox_types::mirror_status::MirrorHooks;
 
     use super::*;
 

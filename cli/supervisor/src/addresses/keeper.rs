@@ -10,7 +10,7 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded, unbounded};
 use pickbox_base::Host;
 use pickbox_base::exit::CliError;
 use pickbox_base::host_addresses::LIFETIME_MAX_S;
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use super::links::{Link, Links, LoneAddresses};
 use super::{ServiceAddress, bits, link_trouble, neighbours};

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use pickbox_store::services::{Ailment, HostTrouble, ServiceOrder};
+use pickbox_types::services::{Ailment, HostTrouble, ServiceOrder};
 
 use super::checks::{Checks, Finding, Origin};
 use super::{Assignment, Defect, DefectKind, Readings, Time};
@@ -170,8 +170,8 @@ fn refuge<'a>(assignment: &Assignment, readings: &'a Readings) -> Option<&'a Str
 
 #[cfg(test)]
 mod tests {
-    use pickbox_store::name::RelPath;
-    use pickbox_store::services::{HostCondition, ServiceDetails, ServiceRecord};
+    use pickbox_types::name::RelPath;
+    use pickbox_types::services::{HostCondition, ServiceDetails, ServiceRecord};
     use proptest::prelude::*;
 
     use super::*;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use pickbox_store::services::{ServiceRecord, Turn, TurnEnd};
+use pickbox_types::services::{ServiceRecord, Turn, TurnEnd};
 
 use super::{Health, Progress, Time};
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use pickbox_store::files::Index;
-use pickbox_store::services::MaintenanceStep;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::services::MaintenanceStep;
 
 use super::{Context, Effect, Readings, Time};
 
@@ -61,8 +61,8 @@ impl MaintenanceTimer {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_store::name::RelPath;
-    use pickbox_store::services::{HostCondition, Maintenance};
+    use pickbox_types::name::RelPath;
+    use pickbox_types::services::{HostCondition, Maintenance};
 
     use super::*;
     use crate::machine::Assignment;

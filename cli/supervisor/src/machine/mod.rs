@@ -23,8 +23,8 @@ mod turn;
 use std::time::Duration;
 
 use pickbox_base::exit::CliError;
-use pickbox_store::name::RelPath;
-use pickbox_store::services::HostCondition;
+use pickbox_types::name::RelPath;
+use pickbox_types::services::HostCondition;
 
 use self::standby::Standby;
 use self::turn::Turn;

@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use pickbox_store::files::Index;
-use pickbox_store::services::{ServiceOrder, ServiceRecord, Turn, TurnEnd};
+use pickbox_raft_core::ids::Index;
+use pickbox_types::services::{ServiceOrder, ServiceRecord, Turn, TurnEnd};
 
 use super::{Assignment, MemberReading, Time};
 
@@ -221,9 +221,9 @@ impl Sight<'_> {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_store::cuts::CutMode;
-    use pickbox_store::name::RelPath;
-    use pickbox_store::services::{HostCondition, HostTrouble};
+    use pickbox_types::cuts::CutMode;
+    use pickbox_types::name::RelPath;
+    use pickbox_types::services::{HostCondition, HostTrouble};
     use proptest::prelude::*;
     use proptest::sample::subsequence;
 

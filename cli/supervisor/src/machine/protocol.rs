@@ -7,8 +7,8 @@ use pickbox_admin::Code;
 use pickbox_admin::files::LockReport;
 use pickbox_admin::files::client::PartialFlush;
 use pickbox_base::exit::CliError;
-use pickbox_store::files::Index;
-use pickbox_store::services::{
+use pickbox_raft_core::ids::Index;
+use pickbox_types::services::{
     HostTrouble, Maintenance, MoveFailure, ServiceAction, ServiceDetails, ServiceRecord, TurnReport,
 };
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use pickbox_store::files::Index;
-use pickbox_store::services::{
+use pickbox_raft_core::ids::Index;
+use pickbox_types::services::{
     Ailment, HostCondition, HostTrouble, MaintenanceStep, MoveFailure, ServiceAction, ServiceOrder,
     ServiceRecord, TurnPhase, TurnReport,
 };

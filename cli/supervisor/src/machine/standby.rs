@@ -8,11 +8,11 @@ use std::time::Duration;
 use pickbox_admin::Code;
 use pickbox_admin::files::LockReport;
 use pickbox_base::exit::CliError;
-use pickbox_store::files::Index;
-use pickbox_store::services::{
+use pickbox_raft_core::ids::Index;
+use pickbox_types::services::{
     HostTrouble, ServiceAction, ServiceOrder, ServiceRecord, TurnReport,
 };
-use pickbox_store::writers::{standby_node, standbys_path};
+use pickbox_types::writers::{standby_node, standbys_path};
 
 use super::precedence::{Sight, Tickets, Vacancy, Verdict, WRITER_PATIENCE};
 use super::reports::condition_news;

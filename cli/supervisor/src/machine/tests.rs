@@ -5,10 +5,10 @@ use std::process::ExitStatus;
 
 use pickbox_admin::Code;
 use pickbox_admin::files::LockReport;
-use pickbox_store::files::Index;
-use pickbox_store::name::Name;
-use pickbox_store::services::TurnReport;
-use pickbox_store::writers::standbys_path;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::name::Name;
+use pickbox_types::services::TurnReport;
+use pickbox_types::writers::standbys_path;
 use twox_hash::XxHash3_64;
 
 use super::*;

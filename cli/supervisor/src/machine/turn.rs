@@ -5,8 +5,8 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use pickbox_base::exit::CliError;
-use pickbox_store::files::Index;
-use pickbox_store::services::{MoveFailure, ServiceOrder, TurnEnd, TurnReport};
+use pickbox_raft_core::ids::Index;
+use pickbox_types::services::{MoveFailure, ServiceOrder, TurnEnd, TurnReport};
 
 use super::care::{Assessment, Care, Remedy};
 use super::checks::Origin;

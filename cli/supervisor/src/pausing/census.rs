@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
-use pickbox_raft::clock;
-use pickbox_store::folder::processes::{self, Process};
+use pickbox_fs::processes::{self, Process};
+use pickbox_support::clock;
 use rustix::process::{RawPid, Signal, getpid};
 
 use super::data_place::DataPlace;

@@ -3,8 +3,8 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use pickbox_store::folder::{MountLine, bind_sources};
-use pickbox_store::name::RelPath;
+use pickbox_fs::{MountLine, bind_sources};
+use pickbox_types::name::RelPath;
 use rustix::fs::{AtFlags, CWD, Statx, StatxFlags, statx};
 use rustix::process::{RawPid, geteuid};
 

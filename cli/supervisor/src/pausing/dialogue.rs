@@ -1,4 +1,4 @@
-//! The supervisor's side of the messages in [`pickbox_store::cuts`].
+//! The supervisor's side of the messages in [`pickbox_types::cuts`].
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -9,12 +9,12 @@ use pickbox_admin::files::client::{Client, FileError};
 use pickbox_admin::services::PAUSE_ANSWER_MAX;
 use pickbox_base::text::output::say;
 use pickbox_client::services::fetch_service;
-use pickbox_raft::clock;
-use pickbox_store::cuts::limit::PauseLimit;
-use pickbox_store::cuts::open::{OpenFiles, PauseReport};
-use pickbox_store::cuts::{OpenInode, PauseAnswer, PauseStep};
-use pickbox_store::files::Index;
-use pickbox_store::requests::Freshness;
+use pickbox_raft_core::ids::Index;
+use pickbox_support::clock;
+use pickbox_types::cuts::limit::PauseLimit;
+use pickbox_types::cuts::open::{OpenFiles, PauseReport};
+use pickbox_types::cuts::{OpenInode, PauseAnswer, PauseStep};
+use pickbox_types::requests::Freshness;
 
 use super::SharedRun;
 use super::data_place::DataPlace;

@@ -5,8 +5,8 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Component, Path, PathBuf};
 
-use pickbox_raft::terminal::shell_path;
-use pickbox_store::folder::MountLine;
+use pickbox_fs::MountLine;
+use pickbox_support::terminal::shell_path;
 use rustix::process::RawPid;
 
 use crate::processes::read_kernel_file;

@@ -5,8 +5,8 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 
 use pickbox_admin::services::OPEN_INODES_MAX;
-use pickbox_store::cuts::WriteAccess;
-use pickbox_store::cuts::open::{IoMode, OpenFile, OpenFiles, add_open};
+use pickbox_types::cuts::WriteAccess;
+use pickbox_types::cuts::open::{IoMode, OpenFile, OpenFiles, add_open};
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, StatxFlags, openat, statx};
 use rustix::io::Errno;
 use rustix::process::RawPid;
@@ -185,7 +185,7 @@ impl SharedMapping {
 mod tests {
     use std::os::unix::fs::MetadataExt;
 
-    use pickbox_store::name::RelPath;
+    use pickbox_types::name::RelPath;
     use proptest::prelude::*;
 
     use super::*;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use rustix::process::{RawPid, Signal};
 
 use super::census::ServiceProcess;
@@ -144,7 +144,7 @@ mod tests {
     use std::io::Read;
     use std::process::{Child, Command, Stdio};
 
-    use pickbox_store::name::RelPath;
+    use pickbox_types::name::RelPath;
     use rustix::process::Pid;
 
     use super::*;

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use pickbox_admin::services::PAUSE_ANSWER_MAX;
 use pickbox_base::text::output::say;
-use pickbox_raft::clock;
-use pickbox_store::cuts::limit::PauseLimit;
-use pickbox_store::cuts::open::OpenFiles;
+use pickbox_support::clock;
+use pickbox_types::cuts::limit::PauseLimit;
+use pickbox_types::cuts::open::OpenFiles;
 
 use super::census::{Census, ServiceProcess};
 use super::data_place::DataPlace;

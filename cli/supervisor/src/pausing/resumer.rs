@@ -10,7 +10,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::{Pid, RawPid, Signal, kill_process};
 use rustix::time::Timespec;

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use nix::unistd::{Gid, Group, Uid, User};
 use pickbox_base::files::{self, Directory, Inode};
-use pickbox_raft::clock;
-use pickbox_store::content_id::ContentId;
+use pickbox_support::clock;
+use pickbox_types::content_id::ContentId;
 
 use super::Exceptions;
 

@@ -12,11 +12,11 @@ use pickbox_base::exit::CliError;
 use pickbox_base::installed::service_layout::ServiceLayout;
 use pickbox_base::text::output::say;
 use pickbox_client::services::{change_service, fetch_listed};
-use pickbox_raft::clock;
-use pickbox_raft::terminal::{escaped, shell_word};
-use pickbox_store::content_id::ContentId;
-use pickbox_store::requests::Freshness;
-use pickbox_store::services::{
+use pickbox_support::clock;
+use pickbox_support::terminal::{escaped, shell_word};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::requests::Freshness;
+use pickbox_types::services::{
     Fingerprint, SETTINGS_NAMES_MAX, SETTINGS_TAGS_MAX, ServiceAction, SettingsFinding,
     SettingsHints, SettingsReports,
 };

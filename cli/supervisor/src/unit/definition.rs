@@ -9,7 +9,7 @@ use pickbox_base::Host;
 use pickbox_base::exit::CliError;
 use pickbox_base::systemd::{STANDBY_DROP_IN, UnitProperties};
 use pickbox_base::text::duration;
-use pickbox_store::services::HostTrouble;
+use pickbox_types::services::HostTrouble;
 
 use crate::engines;
 use crate::service::{STOP_TIMEOUT, is_installed};

@@ -27,7 +27,7 @@ use pickbox_base::exit::CliError;
 use pickbox_base::files::{self, PRIVATE_FILE};
 use pickbox_base::systemd::{OFF_SWITCH, STANDBY_DROP_IN};
 use pickbox_base::text::output::say;
-use pickbox_raft::terminal::shell_path;
+use pickbox_support::terminal::shell_path;
 
 use super::definition::Definition;
 use super::members::{Member, Members, Role};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use pickbox_base::Host;
 use pickbox_base::exit::CliError;
 use pickbox_base::installed::service_layout::{ServiceLayout, data_paths};
-use pickbox_store::services::HostTrouble;
+use pickbox_types::services::HostTrouble;
 
 use super::definition::{Definition, Manner, PULLS_IN};
 use super::{cgroups, gate, sockets};

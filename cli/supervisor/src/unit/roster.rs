@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::{fs, io};
 
 use pickbox_base::files::{self, PRIVATE_FILE};
-use pickbox_store::name::RelPath;
+use pickbox_types::name::RelPath;
 use serde::{Deserialize, Serialize};
 
 use crate::pausing::{DataPlace, Extent};

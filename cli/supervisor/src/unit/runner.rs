@@ -13,7 +13,7 @@ use std::time::Duration;
 use pickbox_base::exit::CliError;
 use pickbox_base::text::output::say;
 use pickbox_base::{Host, program};
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use rustix::process::{Pid, Signal, getppid, kill_process};
 use serde::{Deserialize, Serialize};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use pickbox_base::Host;
 use pickbox_base::exit::CliError;
 use pickbox_base::systemd::UnitProperties;
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 

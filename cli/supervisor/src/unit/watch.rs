@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use pickbox_base::Host;
 use pickbox_base::exit::CliError;
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use super::containers::Containers;
 use super::course::{Course, DAEMON_AGE, Duty, PERIOD, RESTARTS_MAX};

@@ -7,7 +7,7 @@ use super::rig::{Node, PATIENCE, identity, is_same, listen, members, mesh, node,
 use crate::bulk::{ARRIVED_BYTES_MAX, BulkError, BulkEvent, CONTENT_BYTES_MAX, QUEUE_BYTES_MAX};
 
 fn message(from: u64, bytes: Vec<u8>) -> BulkEvent {
-    BulkEvent::Message { from: node(from), bytes, arrived: crate::clock::now() }
+    BulkEvent::Message { from: node(from), bytes, arrived: pickbox_support::clock::now() }
 }
 
 /// Messages of any size up to the limit arrive in order, in both directions.
@@ -154,7 +154,7 @@ fn loopback_throughput() {
     nodes[0].expect_event(&BulkEvent::Up(node(2)));
     nodes[1].expect_event(&BulkEvent::Up(node(1)));
     let (piece_bytes, pieces) = (1024 * 1024, 4_096);
-    let start = crate::clock::now();
+    let start = pickbox_support::clock::now();
     std::thread::scope(|scope| {
         scope.spawn(|| {
             for _ in 0..pieces {

@@ -283,7 +283,7 @@ fn silent_connections_are_turned_away() {
     let (poll, of) = (Poll::new().unwrap(), (ClusterId([7; 16]), Epoch::ZERO));
     let waker = Waker::new(poll.registry(), Token(0)).unwrap();
     let (mut gate, acceptor) = HandshakeAcceptor::open(listener, &keys(1), of, waker).unwrap();
-    let start = crate::clock::now();
+    let start = pickbox_support::clock::now();
     // They belong to this user, so more of them may wait than of unknown origin.
     let mut tick = |after: Duration| {
         gate.turn(&[Token(1)], start + after);

@@ -10,9 +10,9 @@ use crossbeam_channel::{Receiver, Sender, unbounded};
 use mio::Poll;
 use pickbox_raft_core::ids::{ClusterId, Epoch, Fingerprint, Incarnation, Index, NodeId};
 use pickbox_raft_core::members::{Member, MemberRole, Members};
+use pickbox_support::clock;
 
 use crate::bulk::{Bulk, BulkEvent, BulkHandle};
-use crate::clock;
 use crate::keys::KeyRing;
 use crate::net::Vouched;
 use crate::net::acceptor::HandshakeAcceptor;

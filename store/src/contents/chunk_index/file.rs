@@ -3,10 +3,10 @@
 
 use std::io;
 
+use pickbox_fs::{Dir, File, FolderError};
+use pickbox_types::name::Name;
 use redb::{Database, Error};
 
-use crate::folder::{Dir, File, FolderError};
-use crate::name::Name;
 use crate::redb_file::FileBackend;
 
 /// The name of the database in the state directory.

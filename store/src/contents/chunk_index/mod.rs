@@ -16,9 +16,10 @@ use redb::{Database, Error, WriteTransaction};
 #[cfg(test)]
 pub(crate) use self::file::CHUNK_INDEX;
 pub(crate) use self::tables::{ChunkTables, IndexedList, PlaceKey};
+use pickbox_fs::Dir;
+use pickbox_types::content_id::ContentId;
+
 use super::chunks::{Chunk, PAGE_CHUNKS_MAX, page_at};
-use crate::content_id::ContentId;
-use crate::folder::Dir;
 
 /// The index. Its file is created when the first list is added.
 pub struct ChunkIndex {

@@ -5,9 +5,9 @@
 
 use std::ops::Bound;
 
+use pickbox_types::content_id::ContentId;
 use redb::{Error, ReadableTable, Table, TableDefinition, WriteTransaction};
 
-use crate::content_id::ContentId;
 use crate::contents::chunks::{
     Chunk, ChunkId, PAGE_CHUNKS_MAX, PageSummary, decode_page, encode_page, page_at,
 };

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::fs;
 
+use pickbox_fs::Folder;
+use pickbox_types::name::RelPath;
 use proptest::prelude::*;
 use tempfile::TempDir;
 
 use super::*;
 use crate::contents::chunks::CHUNK_BYTES_MIN;
-use crate::folder::Folder;
-use crate::name::RelPath;
 
 /// List `n` has 150 chunks more than the one before, and shares most with its neighbours.
 fn list(n: u32) -> (ContentId, Vec<Chunk>) {

@@ -1,10 +1,12 @@
 //! Takes in a file that cannot be renamed into the history, because that is on another mount or the file has other names.
 
+use pickbox_fs::{Dir, FolderError, Properties};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::Name;
+use pickbox_types::stat::{Kind, Stat};
+
 use super::{HistorySize, HistoryStore, SCRATCH, Stored, names, packs};
-use crate::content_id::ContentId;
 use crate::contents::live_file::copy;
-use crate::folder::{Dir, FolderError, Kind, Properties, Stat};
-use crate::name::Name;
 
 /// The largest file with other hard links that is copied. Nothing else is placed meanwhile.
 const LINKED_BYTES_MAX: u64 = 64 << 20;

@@ -1,11 +1,13 @@
 //! What a power outage leaves of the history. An object comes by a rename, and is synced only on request.
 
+use pickbox_fs::{Dir, FolderError, Found};
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::name::Name;
+use pickbox_types::stat::Stat;
+use pickbox_types::time::Time;
+
 use super::{HistoryStore, names};
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::file_hash::check_file;
-use crate::folder::{Dir, FolderError, Found, Stat};
-use crate::name::Name;
-use crate::time::Time;
 
 /// An object that is so much older than the newest one is on the disk. By default, Linux writes back after 30 s.
 const WRITTEN_BACK_SECS: i64 = 3_600;

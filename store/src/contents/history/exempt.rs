@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 
+use pickbox_fs::{Dir, FolderError};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::Name;
+
 use super::{HistorySize, HistoryStore, bytes_on_disk};
-use crate::content_id::ContentId;
-use crate::folder::{Dir, FolderError};
-use crate::name::Name;
 
 /// The exempt objects, and the space that they take.
 #[derive(Debug, Default)]
@@ -58,8 +59,9 @@ impl HistoryStore {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_fs::Folder;
+
     use super::*;
-    use crate::folder::Folder;
     use crate::index::Index;
 
     #[test]

@@ -6,15 +6,16 @@
 use std::collections::BTreeSet;
 use std::io;
 
+use pickbox_fs::{Dir, File, FolderError, WriteWatch};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::Name;
+use pickbox_types::record::FileId;
+use pickbox_types::stat::Stat;
 use rustix::io::Errno;
 
 use super::leaving::{LeavingFiles, is_leaving};
 use super::origin::{Origin, Suspicion, is_written};
 use super::{HistoryStore, lock, names, packs, whole_blocks};
-use crate::content_id::ContentId;
-use crate::folder::{Dir, File, FolderError, Stat, WriteWatch};
-use crate::name::Name;
-use crate::record::FileId;
 
 const DIRECTORY: &str = "former";
 
@@ -268,9 +269,10 @@ mod tests {
     use std::fs;
     use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
+    use pickbox_fs::Folder;
+
     use super::*;
     use crate::contents::history::{Damage, Displaced, HistorySize, OpenEntry};
-    use crate::folder::Folder;
     use crate::index::Index;
 
     const OLD: &[u8] = b"old";

@@ -6,12 +6,13 @@
 //!
 //! Making a directory is slow, so one probe serves a small batch of files. All of them stay while one is in use.
 
+use pickbox_fs::{Dir, FolderError, Probe, mount_identity};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::Name;
+
 use super::former_files::FormerFile;
 use super::origin::Suspicion;
 use super::{HistoryStore, lock, packs};
-use crate::content_id::ContentId;
-use crate::folder::{Dir, FolderError, Probe, mount_identity};
-use crate::name::Name;
 
 /// The directory in `former/` that is deleted as a probe.
 const PROBE: &str = "probe";

@@ -4,12 +4,12 @@
 //! and the daemon cannot see that mount. So each object is marked with what is needed to recognise such a write, and to
 //! bring the file back to its directory.
 
+use pickbox_fs::{File, Properties};
+use pickbox_types::owner::Ids;
+use pickbox_types::record::FileId;
+use pickbox_types::stat::Stat;
+use pickbox_types::time::Time;
 use serde::{Deserialize, Serialize};
-
-use crate::folder::{File, Properties, Stat};
-use crate::owner::Ids;
-use crate::record::FileId;
-use crate::time::Time;
 
 /// A file that has left the folder, as the engine last saw it.
 #[derive(Clone, Copy, Debug)]
@@ -91,10 +91,10 @@ pub(super) fn ends_with_write(stat: &Stat) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_types::stat::Kind;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::folder::Kind;
 
     fn stat(size: u64, mtime: i64, ctime: i64) -> Stat {
         let at = |secs| Time { secs, nanos: 0 };

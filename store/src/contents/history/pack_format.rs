@@ -3,7 +3,7 @@
 //! A pack is a sequence of records: SHA-256, length (u32, little-endian), content. An erased record keeps its length and
 //! is zero otherwise. A table lists the [`Slot`]s of a pack in order (u64, little-endian), and ends with their CRC-32.
 
-use crate::content_id::ContentId;
+use pickbox_types::content_id::ContentId;
 
 /// The bytes of a record before its content.
 pub(super) const HEADER_BYTES: usize = 36;

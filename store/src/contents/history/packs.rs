@@ -10,11 +10,12 @@
 use std::collections::BTreeSet;
 use std::io;
 
+use pickbox_fs::{Dir, File, FolderError};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::Name;
+use pickbox_types::op::PUT_BYTES_MAX;
+
 use super::pack_format::{self, HEADER_BYTES, OFFSET_MAX, Slot};
-use crate::content_id::ContentId;
-use crate::folder::{Dir, File, FolderError};
-use crate::name::Name;
-use crate::op::PUT_BYTES_MAX;
 
 /// The directory of the packs in the history.
 const DIRECTORY: &str = "packs";
@@ -332,8 +333,9 @@ fn length_at(file: &File, slot: Slot, content: ContentId) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_fs::Folder;
+
     use super::*;
-    use crate::folder::Folder;
 
     fn data(number: usize) -> Vec<u8> {
         format!("content {number:04} ").repeat(800).into_bytes()

@@ -4,11 +4,11 @@
 //! is used up. So the history tries to reserve that space itself. If it can, its files do not count against that quota,
 //! and removing them would free nothing.
 
+use pickbox_fs::{File, FolderError, Space};
+use pickbox_types::name::Name;
 use rustix::io::Errno;
 
 use super::{HistorySize, HistoryStore, packs};
-use crate::folder::{File, FolderError, Space};
-use crate::name::Name;
 
 /// The name of the file that reserves space, in the directory of the packs. It has the name only for a moment.
 const PROBE: &str = "probe";

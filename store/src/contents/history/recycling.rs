@@ -6,15 +6,16 @@
 
 use std::cmp::Reverse;
 
+use pickbox_fs::{Dir, FolderError, Properties, Space};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::Name;
+
 use super::pack_format::{Slot, record_at};
 use super::packs::{self, PACKS_MAX, Pack};
 use super::trimming::TrimError;
 use super::{HistoryStore, KEPT_FREE, SCRATCH, lock};
-use crate::content_id::ContentId;
 use crate::contents::staging::LEFT_BYTES;
-use crate::folder::{Dir, FolderError, Properties, Space};
 use crate::index::{Claims, IndexError, Reader};
-use crate::name::Name;
 
 /// Which contents of a recycled pack stay in the packs. Of the others, old versions and pinned contents become objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,8 +4,8 @@
 //! tenth of the disk or the size that the admin has set, and the packs up to a twentieth. Unless a size is set, young
 //! versions may borrow more, as long as a fifth of the disk stays free.
 
-use crate::folder::Space;
-use crate::thinning::HistorySize;
+use pickbox_fs::Space;
+use pickbox_types::thinning::HistorySize;
 
 /// Unpinned versions may use a tenth of the bytes of the file system, and of its inodes.
 const SHARE_DIVISOR: u64 = 10;

@@ -1,11 +1,12 @@
-//! Gives up the file of an [interim](crate::interim) version as a *spare*, which is patched into a later version.
+//! Gives up the file of an [interim](pickbox_types::interim) version as a *spare*, which is patched into a later version.
+
+use pickbox_fs::Dir;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::interim::PATCHED_BYTES_MIN;
+use pickbox_types::name::Name;
 
 use super::origin::Suspicion;
 use super::{HistoryStore, Usage, lock};
-use crate::content_id::ContentId;
-use crate::folder::Dir;
-use crate::interim::PATCHED_BYTES_MIN;
-use crate::name::Name;
 
 /// Large objects that are remembered. So many files can be busy at a time.
 const CANDIDATES_MAX: usize = 256;

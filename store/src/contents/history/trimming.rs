@@ -1,19 +1,20 @@
-//! Removes objects that are too old or too many. [`crate::thinning`] has the order.
+//! Removes objects that are too old or too many. [`pickbox_types::thinning`] has the order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use pickbox_fs::FolderError;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::history_rows::HistoryKey;
+use pickbox_types::kept_cuts::{CutContents, contents_to_keep, room_for_cuts};
+use pickbox_types::record::FileId;
+use pickbox_types::thinning::{self, Directories, Lineage, OldVersion};
+use pickbox_types::time::Time;
+
 use super::{Evicted, HistorySize, HistoryStore, ListedObject, lock};
-use crate::content_id::ContentId;
-use crate::files::Index;
-use crate::folder::FolderError;
-use crate::history_rows::HistoryKey;
 use crate::index::{Claims, IndexError, Reader};
-use crate::kept_cuts::{CutContents, contents_to_keep, room_for_cuts};
 use crate::patches::Need;
-use crate::record::FileId;
-use crate::thinning::{self, Directories, Lineage, OldVersion};
-use crate::time::Time;
 
 /// A version that was displaced less than this before the last change may still be on its way to the history.
 const ARRIVAL_MS: u64 = 60_000;
@@ -180,7 +181,7 @@ impl HistoryStore {
             .collect())
     }
 
-    /// The objects of the [kept cuts](crate::kept_cuts) that this node has room for.
+    /// The objects of the [kept cuts](pickbox_types::kept_cuts) that this node has room for.
     fn contents_of_cuts(
         &self,
         claims: &Claims,

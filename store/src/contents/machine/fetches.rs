@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::zones::Zone;
 
 use super::lanes::Lanes;
 use super::{Action, Machine, PullKey, STALL};
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::message::{Message, SmallItem};
 use crate::contents::{
     ContentEvent, FETCHES_MAX, FetchFailure, FetchForm, PULLS_ACTIVE_MAX, SMALL_BATCH_BYTES,
     SMALL_BATCH_COUNT,
 };
-use crate::zones::Zone;
 
 /// First pause after no peer had it; doubled up to [`BACKOFF_MAX`].
 const BACKOFF_MIN: Duration = Duration::from_millis(500);

@@ -8,8 +8,9 @@
 
 use std::collections::BTreeMap;
 
+use pickbox_types::zones::Zone;
+
 use crate::contents::{CLASS_SLOTS, SIZE_CLASSES};
-use crate::zones::Zone;
 
 /// The binary logarithm of a size, within [`SIZE_CLASSES`].
 type SizeClass = u32;

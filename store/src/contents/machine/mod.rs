@@ -30,19 +30,20 @@ use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 use std::time::Duration;
 
-use pickbox_raft::core::ids::{Incarnation, NodeId};
+use pickbox_raft_core::ids::{Incarnation, NodeId};
 
 use self::fetches::Fetches;
 use self::offers::Offers;
 pub use self::ports::{Action, Done, Durability, Input, PullFailure, PullKey, Transit};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::zones::Zones;
+
 use self::pulls::Pulls;
 use self::staged::StagedSet;
 use self::window::Window;
 use self::windows::Windows;
 use super::message::{Dialect, Message, PageForm, Source};
 use super::{ContentCommand, ContentEvent, EndedOffer};
-use crate::content_id::ContentId;
-use crate::zones::Zones;
 
 /// How often the machine looks for stalled transfers while anything is under way.
 pub const TICK: Duration = Duration::from_millis(500);

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pickbox_raft::core::ids::{Index, NodeId};
+use pickbox_raft_core::ids::{Index, NodeId};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::stat::Stat;
 
 use super::Action;
 use super::meter::Meter;
-use crate::content_id::ContentId;
 use crate::contents::{OfferRequest, OfferedFile};
-use crate::folder::Stat;
 
 /// The least time that a peer gets after another one has all.
 const LEAD_MIN: Duration = Duration::from_secs(2);

@@ -3,21 +3,21 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::stat::Stat;
+use pickbox_types::transfers::Direction;
 
 use super::lanes::Lanes;
 use super::meter::Meter;
 use super::offer::{Offer, OfferState, OwnCopy, PeerCopy, PeerProgress};
 use super::services::zone_of_offer;
 use super::{Action, Machine, PullFailure, PullKey, UNSENT_ENDS_MAX};
-use crate::content_id::ContentId;
 use crate::contents::message::{Message, OfferId, OfferRefusal, Source};
 use crate::contents::{
     AdvancingOffers, ContentEvent, OFFERS_ACTIVE_MAX, OfferRequest, OfferedFile, Quorum, Reading,
     Ticket, TransferProgress, TransferSubject,
 };
-use crate::folder::Stat;
-use crate::transfers::Direction;
 
 /// The pause after a peer refused an offer, or after this node's own copy failed.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);

@@ -3,14 +3,14 @@
 //! A cut can have more files than may be open. So such an offer is *parked*: its file is closed and its slot is free,
 //! but the peers do not hear that it is over, and keep their copies. It is opened again if it loses its majority.
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::name::RelPath;
 
 use super::offer::{Offer, OwnCopy, PeerCopy};
 use super::services::zone_of_offer;
 use super::settled::SETTLED_IDLE;
 use super::{Action, Machine, PullKey};
 use crate::contents::{ContentEvent, Ticket};
-use crate::name::RelPath;
 
 impl Machine {
     /// The path of an open offer, if it is a file of a cut.

@@ -1,10 +1,11 @@
 //! What the protocol knows of [patches](crate::patches). To it they are contents; the worker makes versions of them.
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::RelPath;
+use pickbox_types::zones::Zone;
+
 use super::{Machine, PullKey};
-use crate::content_id::ContentId;
 use crate::contents::{Reading, Ticket};
-use crate::name::RelPath;
-use crate::zones::Zone;
 
 impl Machine {
     /// Whether an open offer is a patch.

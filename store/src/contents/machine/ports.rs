@@ -3,13 +3,13 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::stat::Stat;
 
-use crate::content_id::ContentId;
 use crate::contents::message::{Dialect, Message, OfferId, OfferRefusal, PageForm, Source};
 use crate::contents::{ContentCommand, ContentEvent, OfferedFile, Reading, Ticket};
-use crate::folder::Stat;
-use crate::name::{Name, RelPath};
 
 /// A content that is being written to staging.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

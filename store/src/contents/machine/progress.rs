@@ -1,10 +1,11 @@
 //! How far the transfers are, for people and for the offering nodes.
 
+use pickbox_types::transfers::Direction;
+
 use super::pull::PullStage;
 use super::{Machine, PullKey};
 use crate::contents::message::Message;
 use crate::contents::{TransferProgress, TransferSubject};
-use crate::transfers::Direction;
 
 impl Machine {
     /// Tells the offering nodes how far their files are. They hear nothing else while chunks are copied on this disk.

@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::RelPath;
+use pickbox_types::zones::Zone;
 
 use super::meter::Meter;
 use super::window::PIECE_BYTES_MIN;
-use crate::content_id::ContentId;
 use crate::contents::PIECE_BYTES_U64;
 use crate::contents::message::Source;
-use crate::name::RelPath;
-use crate::zones::Zone;
 
 /// Contents from this size on are fetched from all peers at once. A smaller one would only wait for the farthest.
 const SHARED_BYTES_MIN: u64 = 4 * PIECE_BYTES_U64;

@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use pickbox_raft::core::ids::{Incarnation, NodeId};
+use pickbox_raft_core::ids::{Incarnation, NodeId};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::RelPath;
 
 use super::lanes::Lanes;
 use super::meter::Meter;
 use super::pull::{Pull, PullStage};
 use super::{Action, Durability, Machine, PullFailure, PullKey};
-use crate::content_id::ContentId;
 use crate::contents::message::{Message, OfferId, OfferRefusal, Source};
 use crate::contents::{FetchFailure, OFFERS_PER_PEER_MAX, PULLS_ACTIVE_MAX};
-use crate::name::RelPath;
 
 /// All contents being received.
 #[derive(Debug, Default)]

@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::zones::Zone;
 
 use super::pull::{Pull, PullStage};
 use super::window::Sample;
 use super::{Action, Machine, PullKey, Transit};
 use crate::contents::message::{Dialect, Message, Source};
-use crate::zones::Zone;
 
 /// How long a peer may send no piece, or no page, before it is asked again.
 const REQUEST_STALL: Duration = Duration::from_secs(5);

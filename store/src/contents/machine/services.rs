@@ -1,9 +1,10 @@
 //! Which transfers are those of a service. Each node tells that by itself, from the path of the file.
 
+use pickbox_types::zones::{Zone, Zones};
+
 use super::pull::PullStage;
 use super::{Machine, PullKey};
 use crate::contents::OfferRequest;
-use crate::zones::{Zone, Zones};
 
 /// The zone of an offered file.
 pub(super) fn zone_of_offer(request: &OfferRequest, zones: &Zones) -> Zone {

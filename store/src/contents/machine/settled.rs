@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
 
 use super::offer::{Offer, OfferState, OwnCopy, PeerCopy};
 use super::{Action, Machine, PullKey};

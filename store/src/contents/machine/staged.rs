@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_raft::core::ids::{Incarnation, NodeId};
+use pickbox_raft_core::ids::{Incarnation, NodeId};
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
 
 use super::{Action, Durability, Machine, PullKey};
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::ContentEvent;
 use crate::contents::message::OfferId;
 

@@ -1,10 +1,14 @@
 //! Carries out the actions of the protocol.
 
+use pickbox_fs::free_bytes;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::name::Name;
+use pickbox_types::stat::Stat;
+
 use super::ContentWorker;
 use super::content_file::{ContentFile, offer_over};
 use super::jobs::ReadJob;
 use super::peer_queues::Outgoing;
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::chunks::decode_page;
 use crate::contents::live_file::LiveFile;
 use crate::contents::machine::{Action, Done, Durability, Input, PullFailure, PullKey};
@@ -13,8 +17,6 @@ use crate::contents::staging::{
     Partial, Reservation, fits, remove_staged, staged_name, store_small, sync_staged,
 };
 use crate::contents::{ContentEvent, OfferedFile, Reading, Ticket};
-use crate::folder::{Stat, free_bytes};
-use crate::name::Name;
 
 impl ContentWorker {
     /// Carries out one action. Returns the result if the action is complete.

@@ -7,11 +7,11 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::ContentId;
 
 use super::repeats::Repeats;
 use super::search::{ChunkSearch, Prefill};
-use crate::content_id::ContentId;
 use crate::contents::PIECE_BYTES_U64;
 use crate::contents::chunks::Chunk;
 use crate::contents::live_file::slice_of;
@@ -205,13 +205,13 @@ impl Assembly {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_fs::Folder;
     use proptest::prelude::*;
 
     use super::*;
     use crate::contents::chunks::tests::{noise, split};
     use crate::contents::machine::PullKey;
     use crate::contents::{PIECE_BYTES, Ticket};
-    use crate::folder::Folder;
 
     /// Writes these pieces of `data`, and hashes what is left. Returns the bytes that were read meanwhile.
     fn assemble(data: &[u8], piece_bytes: usize, order: impl Iterator<Item = usize>) -> usize {

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::ContentId;
 
 use super::content_file::ContentFile;
-use crate::content_id::ContentId;
 use crate::contents::chunker::Chunker;
 use crate::contents::chunks::Chunk;
 use crate::contents::live_file::{ReadError, slice_of};

@@ -1,9 +1,10 @@
 //! An open file that holds a content, whoever owns it.
 
+use pickbox_fs::File;
+
 use crate::contents::Ticket;
 use crate::contents::live_file::{LiveFile, ReadError, read_exact};
 use crate::contents::machine::Done;
-use crate::folder::File;
 
 /// A file that holds a content.
 #[derive(Debug)]

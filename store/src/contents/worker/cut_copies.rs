@@ -1,20 +1,21 @@
 //! The writer's own copies of the files of a cut. It has them if its peers alone were no majority.
 //!
 //! The files in its folder move on at once, so the copies go to the history, and are exempt from its limits until they
-//! are superseded or their files have come to rest. The copy of an [interim](crate::interim) version is patched into the
+//! are superseded or their files have come to rest. The copy of an [interim](pickbox_types::interim) version is patched into the
 //! next one, as on a standby.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use pickbox_fs::File;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::{Name, RelPath};
+
 use super::ContentWorker;
 use super::sole_copies::COMMIT_TIME;
 use super::spares::SPARE;
-use crate::content_id::ContentId;
 use crate::contents::machine::PullKey;
 use crate::contents::staging::staged_name;
-use crate::folder::File;
-use crate::name::{Name, RelPath};
 
 /// The newest copies of a path, among which a spare is looked for.
 const SPARES_MAX: usize = 4;

@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 
-use crate::content_id::ContentId;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::stat::Stat;
+
 use crate::contents::UNREADABLE;
-use crate::folder::Stat;
 
 /// Files that are remembered. Receivers refuse the bytes of others.
 const FILES_MAX: usize = 256;

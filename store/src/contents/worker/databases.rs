@@ -3,17 +3,17 @@
 
 use std::time::Duration;
 
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
 use pickbox_types::moment_scope::MomentScope;
+use pickbox_types::name::{Name, RelPath};
 
 use super::ContentWorker;
 use super::content_file::offer_over;
 use super::jobs::ReadJob;
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::live_file::ReadError;
 use crate::contents::machine::{Done, PullKey};
 use crate::contents::staging::Reservation;
 use crate::contents::{ContentEvent, CopyEffort, Ticket};
-use crate::name::{Name, RelPath};
 use crate::sqlite::copy::{CopyFailure, DatabaseCopy};
 use crate::sqlite::files::OpenDatabase;
 use crate::sqlite::marker::Marker;

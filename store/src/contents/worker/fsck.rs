@@ -1,13 +1,14 @@
 //! The worker's part of `fsck`, after the scrub: whatever is in the chunk index and in staging has an owner, and
 //! old versions have their bytes.
 
+use pickbox_types::content_id::INLINE_BYTES_MAX;
+use pickbox_types::name::Name;
+use pickbox_types::record::Body;
+use pickbox_types::scrub::ScrubReport;
+
 use super::ContentWorker;
 use super::scrubber::FsckStep;
-use crate::content_id::INLINE_BYTES_MAX;
 use crate::contents::staging::{DRAFT_PREFIX, parse_staged};
-use crate::name::Name;
-use crate::record::Body;
-use crate::scrub::ScrubReport;
 
 /// Places of chunks that one step looks at.
 const STEP_PLACES: usize = 4_096;

@@ -3,10 +3,11 @@
 
 use std::time::Duration;
 
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+
 use super::content_file::{ContentFile, offer_over};
 use super::syncs::sync_all;
 use super::{ContentWorker, TurnResult};
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::chunks::Chunk;
 use crate::contents::live_file::{ReadError, read_exact, slice_of};
 use crate::contents::machine::{Done, Durability, Input, PullFailure, PullKey};

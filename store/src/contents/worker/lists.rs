@@ -1,13 +1,13 @@
 //! Makes the lists of chunks, and sends them to peers page by page while the files are still being read.
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
 
 use super::ContentWorker;
 use super::chunk_lists::ChunkReader;
 use super::content_file::{ContentFile, offer_over};
 use super::jobs::ReadJob;
 use super::peer_queues::Outgoing;
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::chunker::Chunker;
 use crate::contents::chunks::{Chunk, PageSummary, encode_page, page_at};
 use crate::contents::machine::{Done, Input};

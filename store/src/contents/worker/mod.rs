@@ -42,9 +42,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, Select, Sender, TryRecvError, TrySendError, select_biased};
+use pickbox_fs::{Dir, Folder};
 use pickbox_raft::bulk::BulkEvent;
-use pickbox_raft::clock;
-use pickbox_raft::core::ids::{Incarnation, NodeId};
+use pickbox_raft_core::ids::{Incarnation, NodeId};
+use pickbox_support::clock;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::transfers::TransferCounts;
 
 use self::assembly::Assembly;
 use self::chunk_lists::ChunkLists;
@@ -66,12 +69,9 @@ use super::remnants::Remnants;
 use super::staging::{Integrity, Partial, Recovered};
 use super::wire::Wire;
 use super::{ContentCommand, ContentEvent, PIECE_BYTES, PIECE_BYTES_U64, Ticket, envelope};
-use crate::content_id::ContentId;
 use crate::engine::ENGINE_TAG;
-use crate::folder::{Dir, Folder};
 use crate::locate::Catalog;
 use crate::sqlite::copy::DatabaseCopy;
-use crate::transfers::TransferCounts;
 
 /// Messages taken in one turn,
 const MESSAGES_PER_TURN: usize = 256;

@@ -8,20 +8,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_fs::{Dir, File, Folder, FolderError};
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::{Name, RelPath};
 
 use super::patch_inquiry::{Inquiry, InquiryStep};
 use super::patch_jobs::{JobDone, Length, PatchJobs};
 use crate::background::DeferredJobs;
-use crate::content_id::ContentId;
 use crate::contents::file_hash::hash_file;
 use crate::contents::live_file::LiveFile;
 use crate::contents::machine::{Done, Machine, PullFailure, PullKey};
 use crate::contents::message::Message;
 use crate::contents::staging::staged_name;
 use crate::contents::{ContentCommand, ContentEvent, FetchForm};
-use crate::folder::{Dir, File, Folder, FolderError};
-use crate::name::{Name, RelPath};
 use crate::patches::{Header, Hold, PatchError, PatchStore, Scratch, Summary};
 
 /// A patch for a peer is kept for so long after its last use.

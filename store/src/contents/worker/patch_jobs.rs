@@ -4,12 +4,12 @@ use std::collections::VecDeque;
 use std::fmt;
 
 use crossbeam_channel::{Receiver, Sender, bounded};
-use pickbox_raft::core::ids::NodeId;
+use pickbox_fs::File;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::ContentId;
 
 use crate::background::{Background, DeferredJobs};
-use crate::content_id::ContentId;
 use crate::contents::machine::PullKey;
-use crate::folder::File;
 use crate::patches::{Hold, PatchError, Scratch, Summary};
 
 /// The jobs of each kind that run at a time.

@@ -7,12 +7,12 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use pickbox_raft::bulk::BulkError;
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::ContentId;
 
 use super::ContentWorker;
 use super::pacer::Pacer;
 use super::processor_wait::ProcessorWait;
-use crate::content_id::ContentId;
 use crate::contents::chunks::{Chunk, encode_page};
 use crate::contents::machine::Input;
 use crate::contents::message::{Dialect, Message, Source, encode};

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::ContentId;
 
 use super::ContentWorker;
 use super::assembly::{Assembly, SpaceState};
 use super::jobs::{FinishSource, Finishing};
 use super::search::{ChunkLookup, ChunkSearch, Prefill};
 use super::spares::Spare;
-use crate::content_id::ContentId;
 use crate::contents::PIECE_BYTES_U64;
 use crate::contents::chunks::{Chunk, PAGE_CHUNKS_MAX};
 use crate::contents::live_file::slice_of;

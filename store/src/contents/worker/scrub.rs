@@ -3,27 +3,27 @@
 //! Several passes can be under way. What a peer, a client or the engine doubts comes first, then the scrub that an admin
 //! ordered, then the slow one in the background.
 
-use rustix::io::Errno;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use pickbox_raft::core::ids::Index;
+use pickbox_fs::lease::Lease;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::scrub::{ScrubKind, ScrubReport};
+use pickbox_types::time::Time;
+use rustix::io::Errno;
 
 use super::ContentWorker;
 use super::chunk_lists::ChunkReader;
 use super::content_file::ContentFile;
 use super::scrubber::{FsckStep, ScrubPass, ScrubStep, Subject};
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::chunks::Chunk;
 use crate::contents::history::Damage;
 use crate::contents::live_file::{LiveFile, ReadError};
 use crate::contents::machine::TICK;
 use crate::contents::{ContentEvent, UNREADABLE};
-use crate::lease::Lease;
 use crate::locate::LocalFile;
-use crate::scrub::{ScrubKind, ScrubReport};
 use crate::sqlite::files::is_database_with_wal;
-use crate::time::Time;
 
 /// The pace of the scrub in the background, in bytes a second.
 const BACKGROUND_BYTES: u64 = 2 * 1024 * 1024;

@@ -4,16 +4,16 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::history_rows::HistoryKey;
+use pickbox_types::scrub::ScrubReport;
 
 use super::chunk_lists::ChunkReader;
 use super::pacer::Pacer;
-use crate::content_id::ContentId;
 use crate::contents::chunk_index::PlaceKey;
 use crate::contents::live_file::ReadError;
-use crate::history_rows::HistoryKey;
 use crate::locate::LocalFile;
-use crate::scrub::ScrubReport;
 
 /// The time from the start to the first scrub in the background.
 const FIRST_PASS_AFTER: Duration = Duration::from_mins(10);

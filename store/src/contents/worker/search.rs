@@ -3,8 +3,9 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
+use pickbox_types::content_id::ContentId;
+
 use super::content_file::ContentFile;
-use crate::content_id::ContentId;
 use crate::contents::chunks::Chunk;
 use crate::contents::machine::PullKey;
 use crate::contents::page_cache::ReadPass;

@@ -1,8 +1,9 @@
 //! Reads bytes for peers: from an offered file, from staging, from the history, or from a live file.
 
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+
 use super::ContentWorker;
 use super::content_file::{ContentFile, offer_over};
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::Ticket;
 use crate::contents::live_file::{LiveFile, ReadError};
 use crate::contents::message::{Message, SmallItem, Source, encode};

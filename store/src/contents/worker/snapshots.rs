@@ -3,10 +3,11 @@
 //! A snapshot is a file in staging without a name, so its space is free again when its offer closes or the daemon dies.
 //! It is neither hashed nor synced while it is made: the shorter the copy takes, the likelier the file holds still.
 
+use pickbox_types::content_id::INLINE_BYTES_MAX;
+
 use super::ContentWorker;
 use super::content_file::offer_over;
 use super::jobs::ReadJob;
-use crate::content_id::INLINE_BYTES_MAX;
 use crate::contents::live_file::{LiveFile, ReadError, slice_of};
 use crate::contents::machine::{Done, PullFailure, PullKey};
 use crate::contents::staging::{Partial, Reservation};

@@ -6,8 +6,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use pickbox_types::content_id::ContentId;
+
 use super::ContentWorker;
-use crate::content_id::ContentId;
 use crate::contents::live_file::LiveFile;
 
 /// For so long, the index that the worker reads may not show a version yet.

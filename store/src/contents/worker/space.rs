@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use pickbox_fs::free_bytes;
+
 use super::ContentWorker;
 use super::assembly::{Assembly, SpaceState};
 use super::search::Prefill;
@@ -12,7 +14,6 @@ use crate::contents::PIECE_BYTES_U64;
 use crate::contents::chunks::Chunk;
 use crate::contents::machine::{Done, PullFailure, PullKey};
 use crate::contents::staging::{LEFT_BYTES, Partial, Reservation, fits};
-use crate::folder::free_bytes;
 
 /// A content up to this length is reserved whole, with any holes.
 const WHOLE_BYTES_MAX: u64 = 8 * 1024 * 1024;

@@ -1,18 +1,19 @@
-//! Begins the next version of a busy file from the file of an [interim](crate::interim) one. So a disk without reflinks
+//! Begins the next version of a busy file from the file of an [interim](pickbox_types::interim) one. So a disk without reflinks
 //! writes only the pages that differ.
 
 use std::collections::HashMap;
 
+use pickbox_fs::File;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::interim::{InterimVersion, PATCHED_BYTES_MIN};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::zones::Zones;
+
 use super::ContentWorker;
-use crate::content_id::ContentId;
 use crate::contents::chunks::Chunk;
 use crate::contents::live_file::slice_of;
 use crate::contents::machine::PullKey;
 use crate::contents::remnants::{has_some, is_near};
-use crate::folder::File;
-use crate::interim::{InterimVersion, PATCHED_BYTES_MIN};
-use crate::name::{Name, RelPath};
-use crate::zones::Zones;
 
 /// The name of a spare in staging until a pull has it. A start removes such files.
 pub(super) const SPARE: &str = "t.own.spare";

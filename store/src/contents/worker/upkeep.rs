@@ -6,8 +6,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use pickbox_types::content_id::ContentId;
+
 use super::ContentWorker;
-use crate::content_id::ContentId;
 use crate::contents::chunk_index::IndexedList;
 use crate::contents::chunks::Chunk;
 

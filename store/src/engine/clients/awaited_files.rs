@@ -1,14 +1,14 @@
 //! Finds the pending work that concerns one path: at or below it or in a directory above it, in the log or on this
 //! disk. So a rename counts at both of its ends.
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::{Body, FileId};
 
 use crate::engine::clients::explain::PendingItem;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::name::RelPath;
 use crate::placed::LocalId;
-use crate::record::{Body, FileId};
 
 /// Files that one search returns. The next search follows when they are placed. They are the newest ones, which are
 /// placed last, so there are few searches however many files wait.

@@ -1,11 +1,12 @@
 //! Answers the clients that [read versions](super::version_reads), piece by piece.
 
+use pickbox_types::record::Body;
+use pickbox_types::requests::{Answer, Piece, Request};
+
 use super::content_reads::{ContentRange, WaitingReader};
 use super::version_reads::VersionRead;
 use crate::engine::fatal::Fatal;
-use crate::engine::ports::{Answer, Piece, Request};
 use crate::engine::state::Engine;
-use crate::record::Body;
 
 /// A request ends after 30 s, and the check of a very large file takes longer. So after this time a reader gets one
 /// piece ahead of the check. Only its own hash of the whole content covers that piece.

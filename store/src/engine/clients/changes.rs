@@ -7,18 +7,18 @@
 //!
 //! [`KEPT_BYTES_MAX`]: crate::engine::clients::recent_changes::KEPT_BYTES_MAX
 
-use pickbox_raft::core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
+use pickbox_types::files::{Entry, FileAnswer, FileChange, FileQuery, FileRefusal};
+use pickbox_types::name::RelPath;
+use pickbox_types::requests::{Answer, Request};
 
 use crate::agreed::Touched;
 use crate::engine::clients::file_version::mtime_of;
 use crate::engine::clients::recent_changes::{LongPoll, PathChange, WATCHES_MAX};
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::engine_tables::{save_changes_of, saved_changes_of};
-use crate::engine::ports::{Answer, Request};
 use crate::engine::state::Engine;
-use crate::files::{Entry, FileAnswer, FileChange, FileQuery, FileRefusal};
 use crate::index::tables;
-use crate::name::RelPath;
 
 /// The row of the engine's own table with two entries: changes are complete after the first, and saved up to
 /// the second.

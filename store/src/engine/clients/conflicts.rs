@@ -1,17 +1,17 @@
 //! Lists open conflicts, and ends one as a person decides.
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::history_rows::{HistoryFilter, HistoryRow};
+use pickbox_types::name::RelPath;
+use pickbox_types::op::{Op, SeenVersion};
+use pickbox_types::record::{Body, FileId, Record};
+use pickbox_types::requests::{
+    Answer, ConflictKey, ConflictLine, ConflictPage, ConflictSide, Query, Request,
+};
 
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::api_write::ApiWrite;
-use crate::engine::ports::{
-    Answer, ConflictKey, ConflictLine, ConflictPage, ConflictSide, Query, Request,
-};
 use crate::engine::state::Engine;
-use crate::history_rows::{HistoryFilter, HistoryRow};
-use crate::name::RelPath;
-use crate::op::{Op, SeenVersion};
-use crate::record::{Body, FileId, Record};
 
 /// Conflicts in one page.
 const PAGE_MAX: usize = 100;

@@ -3,12 +3,14 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use pickbox_fs::File;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::record::FileId;
+use pickbox_types::requests::{Answer, Piece, Request};
+use pickbox_types::stat::Stat;
+
 use super::draft_files::DRAFTS_MAX;
 use super::version_check::VersionCheck;
-use crate::content_id::ContentId;
-use crate::engine::ports::{Answer, Piece, Request};
-use crate::folder::{File, Stat};
-use crate::record::FileId;
 
 /// Most bytes of one piece.
 pub const CAT_PIECE_BYTES: u64 = 256 * 1024;

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use crate::content_id::ContentId;
+use pickbox_fs::File;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::{DRAFT_PIECE_BYTES_MAX, DraftId, FileAnswer, FileRefusal};
+use pickbox_types::name::Name;
+use pickbox_types::requests::{Answer, Request};
+
 use crate::contents::staging::fits;
 use crate::engine::clients::content_reads::ContentRange;
 use crate::engine::clients::pending_restores::PendingRestore;
 use crate::engine::clients::pending_transactions::{PendingTransaction, StagedFile};
-use crate::engine::ports::{Answer, Request};
-use crate::files::{DRAFT_PIECE_BYTES_MAX, DraftId, FileAnswer, FileRefusal};
-use crate::folder::File;
-use crate::name::Name;
 
 /// Drafts at a time; each has a file open.
 pub(in crate::engine) const DRAFTS_MAX: usize = 512;

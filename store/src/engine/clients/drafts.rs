@@ -4,20 +4,20 @@
 //! takes it, which ends the draft. A draft that begins with a version [reads](super::version_reads) it like any client, one
 //! piece a pass. Where the file system can, it first shares the blocks of a file, and then writes only what differs.
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::{DRAFT_PIECE_BYTES_MAX, DraftId, FileAnswer, FileRefusal};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::op::Refusal;
+use pickbox_types::record::Body;
+use pickbox_types::requests::{Answer, Request};
 
-use crate::content_id::ContentId;
 use crate::contents::staging::LEFT_BYTES;
 use crate::engine::clients::content_reads::ContentRange;
 use crate::engine::clients::draft_files::{DraftContent, DraftFill, length_of};
 use crate::engine::clients::version_reads::VersionRead;
 use crate::engine::fatal::Fatal;
-use crate::engine::ports::{Answer, Request};
 use crate::engine::state::Engine;
-use crate::files::{DRAFT_PIECE_BYTES_MAX, DraftId, FileAnswer, FileRefusal};
-use crate::name::{Name, RelPath};
-use crate::op::Refusal;
-use crate::record::Body;
 
 impl Engine {
     /// Begins an empty draft, or one with the bytes of a version.

@@ -1,8 +1,10 @@
 //! Lists all pending work with its explanations. Every report reads it from here.
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::FileId;
 
-use crate::content_id::ContentId;
 use crate::engine::deletions::rejections::RestoreId;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Gates;
@@ -11,9 +13,7 @@ use crate::engine::outbound::snapshot_offers::Sending;
 use crate::engine::pending::explanation::{Circumstances, Explanation, Obstacle, TransferState};
 use crate::engine::pending::reason::Wait;
 use crate::engine::state::Engine;
-use crate::name::RelPath;
 use crate::placed::LocalId;
-use crate::record::FileId;
 
 /// The rows, and the files, that a report checks for stalls and alarms. The order puts those first that can be either.
 pub(in crate::engine) const CHECKED_MAX: usize = 32 * 1024;

@@ -1,11 +1,10 @@
 //! One version of a file, current or past.
 
-use pickbox_raft::core::ids::Index as LogIndex;
-
-use crate::content_id::ContentId;
-use crate::history_rows::HistoryRow;
-use crate::record::{Attributes, Body, Record};
-use crate::time::Time;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::history_rows::HistoryRow;
+use pickbox_types::record::{Attributes, Body, Record};
+use pickbox_types::time::Time;
 
 /// A version, current or from the history.
 #[derive(Clone, Debug)]

@@ -2,30 +2,30 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::{
+    Entry, FileAnswer, FileQuery, FileRefusal, LISTING_MAX, Source, Step, TRANSACTION_BYTES_MAX,
+    Transaction,
+};
+use pickbox_types::ignored::{IGNORE_BYTES_MAX, is_ignore_file};
+use pickbox_types::level::Level;
+use pickbox_types::locks::LockOp;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::op::{CHANGE_BYTES_MAX, Incoming, Op, PUT_BYTES_MAX, Refusal};
+use pickbox_types::past::PastQuery;
+use pickbox_types::record::{Attributes, Body, Record};
+use pickbox_types::requests::{Answer, Request};
+use pickbox_types::snapshots::SnapshotChange;
 
-use crate::agreed::level::Level;
 use crate::agreed::tree::PathEntry;
-use crate::content_id::ContentId;
 use crate::engine::clients::draft_files::DraftContent;
 use crate::engine::clients::file_version::mtime_of;
 use crate::engine::clients::pending_transactions::{CHANGE_FRAME_BYTES, FileContent};
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::api_write::ApiWrite;
 use crate::engine::outbound::wall_clock::wall_time;
-use crate::engine::ports::{Answer, Request};
 use crate::engine::state::Engine;
-use crate::files::{
-    Entry, FileAnswer, FileQuery, FileRefusal, LISTING_MAX, Source, Step, TRANSACTION_BYTES_MAX,
-    Transaction,
-};
-use crate::ignored::{IGNORE_BYTES_MAX, is_ignore_file};
-use crate::locks::LockOp;
-use crate::name::{Name, RelPath};
-use crate::op::{CHANGE_BYTES_MAX, Incoming, Op, PUT_BYTES_MAX, Refusal};
-use crate::past::PastQuery;
-use crate::record::{Attributes, Body, Record};
-use crate::snapshots::SnapshotChange;
 
 /// Mode of a new file.
 const FILE_MODE: u16 = 0o644;

@@ -13,9 +13,15 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft::core::ids::Serial;
+use pickbox_raft_core::ids::Serial;
+use pickbox_types::cuts::CutTrouble;
+use pickbox_types::ignored::IGNORE_FILE;
+use pickbox_types::name::RelPath;
+use pickbox_types::observation::{Flushed, Question};
+use pickbox_types::requests::{Answer, Partial, PathSample, Request};
+use pickbox_types::writers::Reach;
+use pickbox_types::zones::Zone;
 
-use crate::cuts::CutTrouble;
 use crate::engine::clients::explain::PendingItem;
 use crate::engine::clients::flush_waits::{
     Departed, FLUSHES_MAX, NO_LEADER_MS, PendingFlush, WatcherQuestion, by_path, reply_all,
@@ -24,16 +30,11 @@ use crate::engine::fatal::Fatal;
 use crate::engine::gates::{Activity, Halt};
 use crate::engine::pending::Look;
 use crate::engine::pending::explanation::FlushRule;
-use crate::engine::ports::{Answer, Outgoing, Partial, PathSample, Request, WatchRequest};
+use crate::engine::ports::{Outgoing, WatchRequest};
 use crate::engine::sightings::LOOK_MS;
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
-use crate::ignored::IGNORE_FILE;
-use crate::name::RelPath;
-use crate::observation::{Flushed, Question};
 use crate::placed::LocalId;
-use crate::writers::Reach;
-use crate::zones::Zone;
 
 /// Paths that an answer names of one kind.
 const NAMED_MAX: usize = 8;

@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_raft::core::ids::Serial;
+use pickbox_raft_core::ids::Serial;
+use pickbox_types::name::RelPath;
+use pickbox_types::requests::{Answer, PathSample, Request};
+use pickbox_types::stat::Stat;
+use pickbox_types::zones::{Zone, Zones};
 
 use crate::engine::clients::explain::PendingItem;
 use crate::engine::deletions::reviews::ReviewNumber;
-use crate::engine::ports::{Answer, PathSample, Request};
-use crate::folder::Stat;
-use crate::name::RelPath;
 use crate::placed::LocalId;
-use crate::zones::{Zone, Zones};
 
 /// Flushes that may wait; one more is answered `Busy`.
 pub(in crate::engine) const FLUSHES_MAX: usize = 256;

@@ -3,16 +3,16 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::record::FileId;
+use pickbox_types::status::Hindered;
 
 use crate::engine::clients::explain::PendingItem;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::inbound::wait_reason::WaitReason;
 use crate::engine::state::Engine;
-use crate::record::FileId;
 use crate::sqlite::placing::DatabaseWait;
-use crate::status::Hindered;
 
 /// A folder that lacks more files than this, beside those that are held, is simply not up to date.
 const FILES_MAX: usize = 256;

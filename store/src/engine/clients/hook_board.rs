@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::hook_status::{
+    FAILURE_BYTES_MAX, HOOKS_MAX, HookState, HookStatus, REPORT_EVERY_MS, SILENT_MS,
+};
+use pickbox_types::name::RelPath;
+use pickbox_types::why::cut_to;
 
 use crate::engine::clients::mirror_board::advanced;
 use crate::engine::clients::recent_changes::RecentChanges;
-use crate::hook_status::{
-    FAILURE_BYTES_MAX, HOOKS_MAX, HookState, HookStatus, REPORT_EVERY_MS, SILENT_MS,
-};
-use crate::name::RelPath;
-use crate::why::cut_to;
 
 /// Most removals that wait for a majority. A further hook counts as missing, and has to be removed again.
 const REMOVED_MAX: usize = 4 * HOOKS_MAX;
@@ -199,13 +199,13 @@ impl HookBoard {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_raft::core::ids::NodeId;
+    use pickbox_raft_core::ids::NodeId;
+    use pickbox_types::hook_status::{HookFailure, HookStep};
     use proptest::prelude::*;
 
     use super::*;
     use crate::agreed::world::rel;
     use crate::engine::clients::recent_changes::PathChange;
-    use crate::hook_status::{HookFailure, HookStep};
 
     fn hook(name: &str) -> HookStatus {
         let (name, path) = (name.to_owned(), Some(rel("site")));

@@ -1,4 +1,4 @@
-//! Keeps this host's part of the [roster](crate::hook_roster) up to date, and finds the hooks that the host lacks.
+//! Keeps this host's part of the [roster](pickbox_types::hook_roster) up to date, and finds the hooks that the host lacks.
 //!
 //! Runners never wait for the log. The daemon compares their reports with the roster, and proposes the difference when it
 //! can. So an upgrade, a new name and a lost entry need no steps of their own, and equal reports cause no entries.
@@ -6,15 +6,15 @@
 use std::collections::BTreeSet;
 
 use crossbeam_channel::{Receiver, TryRecvError, bounded};
+use pickbox_types::hook_roster::{HostHook, RosterChange};
+use pickbox_types::hook_status::HookStatus;
+use pickbox_types::level::Level;
+use pickbox_types::op::Op;
+use pickbox_types::requests::{Answer, Freshness, Query, Request};
 
-use crate::agreed::level::Level;
 use crate::engine::gates::Activity;
 use crate::engine::outbound::api_write::ApiWrite;
 use crate::engine::state::Engine;
-use crate::hook_roster::{HostHook, RosterChange};
-use crate::hook_status::HookStatus;
-use crate::op::Op;
-use crate::requests::{Answer, Freshness, Query, Request};
 
 /// The pause after a report that failed.
 const AGAIN_MS: u64 = 1_000;

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use pickbox_types::hook_status::HookStatus;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::{Body, FileId};
+use pickbox_types::requests::Answer;
+
 use crate::engine::clients::hook_board::HookBoard;
 use crate::engine::fatal::Fatal;
-use crate::engine::ports::Answer;
 use crate::engine::state::Engine;
-use crate::hook_status::HookStatus;
-use crate::name::RelPath;
-use crate::record::{Body, FileId};
 use crate::state_file::{self, Survives};
 
 /// The file of the state directory with the hooks that are not transient, and the removals that the log may lack.

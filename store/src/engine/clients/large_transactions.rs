@@ -6,7 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::files::{FileAnswer, FileRefusal, Transaction};
+use pickbox_types::name::RelPath;
+use pickbox_types::op::{Change, Incoming, Op, Outcome};
+use pickbox_types::record::Body;
+use pickbox_types::requests::{Answer, Request};
 
 use crate::contents::message::OfferRefusal;
 use crate::contents::{ContentCommand, OfferRequest, OfferedFile, Reading, Ticket};
@@ -14,12 +19,8 @@ use crate::engine::clients::pending_transactions::{
     FileContent, Part, PendingTransaction, StagedFile,
 };
 use crate::engine::outbound::api_write::{ApiWrite, Sent};
-use crate::engine::ports::{Answer, Outgoing, Request};
+use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
-use crate::files::{FileAnswer, FileRefusal, Transaction};
-use crate::name::RelPath;
-use crate::op::{Change, Incoming, Op, Outcome};
-use crate::record::Body;
 
 /// Transactions that wait for their contents; one more is answered `Busy`.
 const AHEAD_MAX: usize = 256;

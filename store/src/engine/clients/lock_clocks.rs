@@ -6,10 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft::core::ids::Index;
-
-use crate::locks::{Lock, LockOp, Locks};
-use crate::op::Op;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::locks::{Lock, LockOp, Locks};
+use pickbox_types::op::Op;
 
 /// Time after which an expiry is proposed again that did not get into the log.
 const AGAIN_MS: u64 = 2_000;

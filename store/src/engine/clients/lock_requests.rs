@@ -1,14 +1,15 @@
 //! Requests for a new lock. Clients poll with them, so one that is refused does not go through the log.
 
+use pickbox_types::files::FileAnswer;
+use pickbox_types::locks::LockOp;
+use pickbox_types::name::RelPath;
+use pickbox_types::op::Op;
+use pickbox_types::requests::{Answer, Request};
+
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::outbound::api_write::ApiWrite;
-use crate::engine::ports::{Answer, Request};
 use crate::engine::state::Engine;
-use crate::files::FileAnswer;
-use crate::locks::LockOp;
-use crate::name::RelPath;
-use crate::op::Op;
 
 impl Engine {
     /// Accepts a request. A refusal needs a fresh read, since this node may not have applied the release yet.

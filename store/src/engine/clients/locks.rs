@@ -1,9 +1,10 @@
 //! The expiry of locks. The leader measures the time of each lock by its own clock, from the moment at which it
 //! applied the last renewal. A new leader begins to measure when it is elected.
 
+use pickbox_types::op::Op;
+use pickbox_types::services::ServiceRecord;
+
 use crate::engine::state::Engine;
-use crate::op::Op;
-use crate::services::ServiceRecord;
 
 impl Engine {
     /// Updates the clocks of the locks from the applied entries.

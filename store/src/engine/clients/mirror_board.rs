@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::hook_status::HookStatus;
+use pickbox_types::mirror_contact::{self, MirrorContact, MirrorRun, RUNS_MAX};
+use pickbox_types::mirror_status::{self, MirrorHooks, MirrorStatus};
+use pickbox_types::mirrors::{Mirror, MirrorReport, MirrorSet};
+use pickbox_types::name::RelPath;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::clients::recent_changes::RecentChanges;
-use crate::hook_status::HookStatus;
-use crate::mirror_contact::{self, MirrorContact, MirrorRun, RUNS_MAX};
-use crate::mirror_status::{self, MirrorHooks, MirrorStatus};
-use crate::mirrors::{Mirror, MirrorReport, MirrorSet};
-use crate::name::RelPath;
 
 /// A change of the contacts is stored after this time, so that many mirrors that come or go cause one write.
 const SAVE_AFTER_MS: u64 = 1_000;

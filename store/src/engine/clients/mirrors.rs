@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
-use crate::agreed::level::Level;
+use pickbox_types::level::Level;
+use pickbox_types::mirror_status::MirrorStatus;
+use pickbox_types::mirrors::{MirrorChange, MirrorQuery, MirrorRefusal};
+use pickbox_types::op::Op;
+use pickbox_types::requests::{Answer, Query, Request};
+
 use crate::engine::clients::mirror_board::MirrorBoard;
 use crate::engine::cluster::peer_requests::PeerRequest;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::api_write::ApiWrite;
-use crate::engine::ports::{Answer, Query, Request};
 use crate::engine::state::Engine;
-use crate::mirror_status::MirrorStatus;
-use crate::mirrors::{MirrorChange, MirrorQuery, MirrorRefusal};
-use crate::op::Op;
 use crate::state_file::{self, Survives};
 
 /// The file of the state directory that says since when each mirror is away. Without it, they count from the start.

@@ -48,7 +48,8 @@ mod versions;
 mod waits;
 mod why;
 
-use pickbox_raft::core::ids::Incarnation;
+use pickbox_raft_core::ids::Incarnation;
+use pickbox_types::requests::Request;
 
 use self::barriers::Barriers;
 use self::content_reads::ContentReads;
@@ -59,7 +60,6 @@ use self::lock_clocks::LockClocks;
 use self::mirror_board::MirrorBoard;
 use self::read_queue::ReadQueue;
 use self::recent_changes::RecentChanges;
-use crate::engine::ports::Request;
 
 /// The requests that wait for an answer, and the clocks of their locks.
 #[derive(Debug)]

@@ -1,13 +1,14 @@
 //! Claims of the keys of `pickbox once`.
 
-use crate::agreed::level::Level;
+use pickbox_types::files::{FileAnswer, FileQuery, FileRefusal};
+use pickbox_types::level::Level;
+use pickbox_types::name::RelPath;
+use pickbox_types::op::Op;
+use pickbox_types::requests::{Answer, Query, Request};
+
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::api_write::ApiWrite;
-use crate::engine::ports::{Answer, Query, Request};
 use crate::engine::state::Engine;
-use crate::files::{FileAnswer, FileQuery, FileRefusal};
-use crate::name::RelPath;
-use crate::op::Op;
 
 impl Engine {
     /// Proposes a claim, unless its key is taken. It runs after a fresh read: a claim that was proposed without a

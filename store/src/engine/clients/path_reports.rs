@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft::core::ids::NodeId;
-
-use crate::engine::ports::{Answer, Request};
-use crate::why::{NodeFacts, WhyReport};
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::requests::{Answer, Request};
+use pickbox_types::why::{NodeFacts, WhyReport};
 
 /// Time that the other nodes have to answer.
 pub(in crate::engine) const OTHERS_MS: u64 = 1_000;

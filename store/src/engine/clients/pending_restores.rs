@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 
 use crossbeam_channel::{Receiver, Sender, bounded};
+use pickbox_types::content_id::INLINE_BYTES_MAX;
+use pickbox_types::files::Transaction;
+use pickbox_types::name::RelPath;
+use pickbox_types::op::Incoming;
+use pickbox_types::requests::{Answer, Request};
 
-use crate::content_id::INLINE_BYTES_MAX;
 use crate::contents::OFFERS_ACTIVE_MAX;
 use crate::engine::clients::pending_transactions::FileContent;
 use crate::engine::outbound::transfers::large_content;
-use crate::engine::ports::{Answer, Request};
-use crate::files::Transaction;
-use crate::name::RelPath;
-use crate::op::Incoming;
-pub use crate::restoring::VERSIONS_AHEAD_MAX;
+pub use pickbox_types::restoring::VERSIONS_AHEAD_MAX;
 
 /// Versions that one transaction may restore.
 pub const VERSIONS_BACK_MAX: usize = 2_000;

@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::Transaction;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::op::Incoming;
+use pickbox_types::record::{Attributes, Body};
+use pickbox_types::requests::Request;
+use pickbox_types::stat::Stat;
 
-use crate::content_id::ContentId;
 use crate::contents::Ticket;
-use crate::engine::ports::Request;
-use crate::files::Transaction;
-use crate::folder::Stat;
-use crate::name::{Name, RelPath};
-use crate::op::Incoming;
-use crate::record::{Attributes, Body};
 
 /// Upper bound for the size of an encoded change without its operations.
 pub(super) const CHANGE_FRAME_BYTES: usize = 64;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::requests::{Answer, Request};
 
 use crate::engine::clients::shown::WaitGoal;
 use crate::engine::cluster::peer_requests::PeerResponse;
-use crate::engine::ports::{Answer, Request};
 
 /// Waits of clients at a time; one more is answered `Busy`.
 pub(in crate::engine) const WAITS_MAX: usize = 256;

@@ -1,8 +1,7 @@
 //! Reads from their arrival until the log has confirmed and this node has applied enough.
 
-use pickbox_raft::core::ids::{Incarnation, Index as LogIndex, ReadId};
-
-use crate::engine::ports::{Answer, Request};
+use pickbox_raft_core::ids::{Incarnation, Index as LogIndex, ReadId};
+use pickbox_types::requests::{Answer, Request};
 
 /// Reads that may wait; one more is answered `Busy`.
 pub(in crate::engine) const READS_MAX: usize = 1_024;

@@ -7,15 +7,16 @@
 //! cannot confirm a read, it is asked once more; then the read is refused.
 
 use pickbox_raft::api::Command;
-use pickbox_raft::core::ids::{Index as LogIndex, ReadId};
+use pickbox_raft_core::ids::{Index as LogIndex, ReadId};
+use pickbox_types::files::FileQuery;
+use pickbox_types::past::{PastQuery, TreeQuery};
+use pickbox_types::requests::{Answer, Freshness, Query, Request};
 
 use crate::engine::clients::read_queue::{QueuedRead, READS_MAX};
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
-use crate::engine::ports::{Answer, Freshness, Outgoing, Query, Request};
+use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
-use crate::files::FileQuery;
-use crate::past::{PastQuery, TreeQuery};
 
 impl Engine {
     /// Accepts a read.

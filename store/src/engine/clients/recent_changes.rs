@@ -3,14 +3,14 @@
 use std::borrow::Cow;
 use std::collections::{HashMap, VecDeque};
 
-use pickbox_raft::core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
+use pickbox_types::name::RelPath;
+use pickbox_types::record::{Body, FileId, Record};
+use pickbox_types::requests::{Answer, Request};
+use pickbox_types::time::Time;
 use serde::{Deserialize, Serialize};
 
 use crate::agreed::Touched;
-use crate::engine::ports::{Answer, Request};
-use crate::name::RelPath;
-use crate::record::{Body, FileId, Record};
-use crate::time::Time;
 
 /// Memory for changes.
 pub(in crate::engine) const KEPT_BYTES_MAX: usize = 4 * 1024 * 1024;

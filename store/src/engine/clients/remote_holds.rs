@@ -4,14 +4,14 @@
 //! the holder is offline or too old. A decision is sent once and never queued: the hold may have grown by the time an
 //! offline node is back.
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::level::Level;
+use pickbox_types::requests::{Answer, HoldChoice, Query, Request};
 
-use crate::agreed::level::Level;
 use crate::engine::clients::sent_decisions::SentDecision;
 use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse};
 use crate::engine::deletions::rejections::Decider;
 use crate::engine::fatal::Fatal;
-use crate::engine::ports::{Answer, HoldChoice, Query, Request};
 use crate::engine::state::Engine;
 
 /// Time that the holder has to answer a decision.

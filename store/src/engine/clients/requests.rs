@@ -1,15 +1,16 @@
 //! Requests of clients, and their writes through the log.
 
+use pickbox_types::files::{FileAnswer, FileRefusal, Source, Step, Transaction};
+use pickbox_types::op::{Op, Refusal};
+use pickbox_types::requests::{Answer, Freshness, HoldChoice, Query, Request};
+
 use crate::engine::cluster::leader_state::REFUSED_AFTER_MS;
 use crate::engine::cuts::CutEvent;
 use crate::engine::deletions::rejections::Decider;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::{Activity, Halt};
 use crate::engine::outbound::api_write::ApiWrite;
-use crate::engine::ports::{Answer, Freshness, HoldChoice, Query, Request};
 use crate::engine::state::Engine;
-use crate::files::{FileAnswer, FileRefusal, Source, Step, Transaction};
-use crate::op::{Op, Refusal};
 
 impl Engine {
     /// Accepts a request of a client.

@@ -7,10 +7,18 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::{
+    FileAnswer, FileQuery, FileRefusal, PART_BYTES, Source, Step, Transaction,
+};
+use pickbox_types::level::Level;
+use pickbox_types::name::RelPath;
+use pickbox_types::op::{CHANGE_BYTES_MAX, Incoming, Keep, Op, PUT_BYTES_MAX};
+use pickbox_types::record::{Attributes, Body};
+use pickbox_types::requests::{Answer, Freshness, Query, Request};
+use pickbox_types::restoring::FileData;
 
-use crate::agreed::level::Level;
-use crate::content_id::ContentId;
 use crate::engine::clients::draft_files::DraftContent;
 use crate::engine::clients::file_version::content_of;
 use crate::engine::clients::pending_restores::{
@@ -22,13 +30,7 @@ use crate::engine::clients::pending_transactions::{
 };
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::api_write::ApiWrite;
-use crate::engine::ports::{Answer, Freshness, Query, Request};
 use crate::engine::state::Engine;
-use crate::files::{FileAnswer, FileQuery, FileRefusal, PART_BYTES, Source, Step, Transaction};
-use crate::name::RelPath;
-use crate::op::{CHANGE_BYTES_MAX, Incoming, Keep, Op, PUT_BYTES_MAX};
-use crate::record::{Attributes, Body};
-use crate::restoring::FileData;
 
 /// Transactions that may wait for versions.
 const RETURNING_MAX: usize = 16;

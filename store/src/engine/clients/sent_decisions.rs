@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft::core::ids::NodeId;
-
-use crate::engine::ports::{Answer, Query, Request};
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::requests::{Answer, Query, Request};
 
 /// A decision that is on its way.
 #[derive(Debug)]

@@ -6,7 +6,9 @@
 //! the folder is not at its path. A local change on top of the current version leaves it yes.
 
 use pickbox_raft::api::Command;
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::FileId;
 
 use crate::engine::clients::explain::PendingItem;
 use crate::engine::cluster::peer_requests::PeerRequest;
@@ -16,8 +18,6 @@ use crate::engine::mounts::covered;
 use crate::engine::pending::explanation::Explanation;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
-use crate::name::RelPath;
-use crate::record::FileId;
 
 /// Outdated files that are checked for whether a person has to help, the oldest first.
 const CHECKED_MAX: usize = 256;

@@ -1,8 +1,13 @@
 //! The status of this node: figures, alarms and the changes that wait.
 
-use pickbox_raft::core::members::Members;
+use pickbox_raft_core::members::Members;
+use pickbox_types::alarm::Alarm;
+use pickbox_types::problem_kind::ProblemKind;
+use pickbox_types::status::BusyFile;
+use pickbox_types::transfers::TransferLine;
+use pickbox_types::why::Reason;
+use pickbox_types::writers::WriterStatus;
 
-use crate::alarm::Alarm;
 use crate::contents::{TransferProgress, TransferSubject};
 use crate::engine::clients::explain::CHECKED_MAX;
 use crate::engine::deletions::held_deletions::alarm;
@@ -14,11 +19,6 @@ use crate::engine::outbound::in_flight::Flight;
 use crate::engine::pending::explanation::{Explanation, HealthRule};
 use crate::engine::ports::{HoldLine, StoreStatus};
 use crate::engine::state::Engine;
-use crate::problem_kind::ProblemKind;
-use crate::status::BusyFile;
-use crate::transfers::TransferLine;
-use crate::why::Reason;
-use crate::writers::WriterStatus;
 
 /// Waiting changes that STATUS names.
 const NAMED_MAX: usize = 8;

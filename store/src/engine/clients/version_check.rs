@@ -3,11 +3,11 @@
 //! A SHA-256 says nothing until the last byte, and a client cannot take back the pieces that it has passed on. So a file
 //! is read once for its hash, which leaves a checksum of each piece.
 
+use pickbox_fs::File;
+use pickbox_types::hasher::ContentCheck;
 use twox_hash::XxHash3_64;
 
 use super::content_reads::{CAT_PIECE_BYTES, ContentRange};
-use crate::folder::File;
-use crate::hasher::ContentCheck;
 
 /// Pieces that one step hashes. All other work waits meanwhile.
 const STEP_PIECES: usize = 4;
@@ -86,12 +86,12 @@ impl VersionCheck {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_fs::Folder;
+    use pickbox_types::content_id::ContentId;
+    use pickbox_types::name::Name;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::content_id::ContentId;
-    use crate::folder::Folder;
-    use crate::name::Name;
 
     fn outcome(check: &mut VersionCheck, file: &File, range: ContentRange) -> Checked {
         (0..3).map(|_| check.read(file, range)).find(|it| *it != Checked::NotYet).unwrap()

@@ -6,17 +6,19 @@
 
 use std::sync::Arc;
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::record::FileId;
+use pickbox_types::requests::Answer;
+use pickbox_types::stat::Stat;
+
 use super::content_reads::{CAT_PIECE_BYTES, ContentRange, OpenVersion, Origin, VersionFile};
 use super::version_check::Checked;
-use crate::content_id::ContentId;
 use crate::contents::live_file::LiveFile;
 use crate::contents::{ContentCommand, FetchFailure};
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::whole_name;
-use crate::engine::ports::{Answer, Outgoing};
+use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
-use crate::folder::Stat;
-use crate::record::FileId;
 use crate::sqlite::files::is_database_with_wal;
 
 /// Files of the folder that are tried for a content.

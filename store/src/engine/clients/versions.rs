@@ -1,18 +1,19 @@
 //! Lists the versions of a path, and finds the one that an entry made.
 
-use pickbox_raft::core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::{Entry, FileAnswer, NoVersion, PastVersion};
+use pickbox_types::history_rows::{HistoryFilter, HistoryKey, HistoryRow, Reason};
+use pickbox_types::name::RelPath;
+use pickbox_types::past::FileState;
+use pickbox_types::record::{Body, Record};
+use pickbox_types::requests::{ChangeKind, VersionLine};
 
-use crate::content_id::ContentId;
 use crate::engine::clients::file_version::{FileVersion, content_of, mtime_of};
 use crate::engine::fatal::Fatal;
-use crate::engine::ports::{Availability, ChangeKind, VersionLine};
+use crate::engine::ports::Availability;
 use crate::engine::state::Engine;
-use crate::files::{Entry, FileAnswer, NoVersion, PastVersion};
-use crate::history_rows::{HistoryFilter, HistoryKey, HistoryRow, Reason};
 use crate::index::StateAt;
-use crate::name::RelPath;
-use crate::past::FileState;
-use crate::record::{Body, Record};
 
 /// Most versions in a list.
 const VERSIONS_MAX: usize = 1_000;

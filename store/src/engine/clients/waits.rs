@@ -7,15 +7,15 @@
 //!
 //! A wait for one path asks the same of fewer files ([`super::awaited_files`]).
 
-use pickbox_raft::core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
+use pickbox_types::name::RelPath;
+use pickbox_types::requests::{Answer, Query, Request, Scope};
 
 use crate::engine::clients::placement_waits::{PlacementWait, WAITS_MAX};
 use crate::engine::clients::shown::{FolderProgress, Shown, WaitGoal};
 use crate::engine::cluster::peer_requests::PeerResponse;
 use crate::engine::fatal::Fatal;
-use crate::engine::ports::{Answer, Query, Request, Scope};
 use crate::engine::state::Engine;
-use crate::name::RelPath;
 
 impl Engine {
     /// Accepts a wait for a known entry.

@@ -3,28 +3,29 @@
 
 use std::collections::BTreeMap;
 
-use crate::cuts::CutMode;
+use pickbox_fs::Found;
+use pickbox_fs::lease::Lease;
+use pickbox_types::cuts::CutMode;
+use pickbox_types::history_rows::{HistoryFilter, Reason as Ended};
+use pickbox_types::ignored::{IGNORE_FILE, RuleRef};
+use pickbox_types::name::RelPath;
+use pickbox_types::record::{Body, FileId, Record};
+use pickbox_types::requests::{Answer, Request};
+use pickbox_types::why::{
+    Agreed, Deleted, Disk, FileOnDisk, Kind, NodeFacts, REASONS_MAX, Reason, RuleLine,
+    VersionSummary, WhyReport,
+};
+
 use crate::engine::clients::path_reports::{OTHERS_MS, PendingReport, WHYS_MAX};
 use crate::engine::cluster::peer_requests::PeerRequest;
 use crate::engine::disk::long_lists::long_list_advice;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::{Activity, Halt};
 use crate::engine::pending::explanation::Explanation;
-use crate::engine::ports::{Answer, Request};
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
-use crate::folder::{self, Found};
-use crate::history_rows::{HistoryFilter, Reason as Ended};
-use crate::ignored::IGNORE_FILE;
-use crate::ignored::RuleRef;
-use crate::lease::Lease;
-use crate::name::RelPath;
+use crate::folder;
 use crate::placed::LocalId;
-use crate::record::{Body, FileId, Record};
-use crate::why::{
-    Agreed, Deleted, Disk, FileOnDisk, Kind, NodeFacts, REASONS_MAX, Reason, RuleLine,
-    VersionSummary, WhyReport,
-};
 
 /// Why a work file is not replicated.
 const WORK_FILE: &str = "it is a work file of dpkg or rpm. A line such as !*.dpkg-new in .pickboxignore replicates it. A name of rpm is \

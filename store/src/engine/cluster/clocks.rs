@@ -1,13 +1,13 @@
 //! Compares the wall clocks of the members. They are part of the nodes' status, which is requested when a client looks
 //! or versions are about to be removed. A clock that is far off causes an alarm, and its node removes no versions.
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::alarm::Alarm;
+use pickbox_types::problem_kind::ProblemKind;
+use pickbox_types::requests::PeerReport;
 
-use crate::alarm::Alarm;
 use crate::engine::outbound::wall_clock::wall_ms;
-use crate::engine::ports::PeerReport;
 use crate::engine::state::Engine;
-use crate::problem_kind::ProblemKind;
 
 const MINUTE_MS: u64 = 60_000;
 /// Clocks that differ by no more than this are good enough for people who compare times.

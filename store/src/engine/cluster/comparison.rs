@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft::core::ids::{Index as LogIndex, LogPosition, NodeId};
+use pickbox_raft_core::ids::{Index as LogIndex, LogPosition, NodeId};
+use pickbox_types::digest::Digest;
+use pickbox_types::level::Level;
 use serde::{Deserialize, Serialize};
-
-use crate::agreed::level::Level;
-use crate::digest::Digest;
 
 /// Digests are remembered at entries whose index is a multiple of this.
 const MILESTONE: u64 = 256;

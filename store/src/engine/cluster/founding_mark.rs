@@ -3,10 +3,11 @@
 //! The log cannot tell. If the founder stops before the entry that raises the level, its log looks like that of a
 //! cluster of the first release, whose way back must stay open.
 
-use crate::agreed::level::Level;
+use pickbox_fs::FolderError;
+use pickbox_types::level::Level;
+use pickbox_types::name::Name;
+
 use crate::engine::disk::state_dir::StateDir;
-use crate::folder::FolderError;
-use crate::name::Name;
 
 fn name(newest: Level) -> Name {
     Name::made(format!("founding.{newest}"))

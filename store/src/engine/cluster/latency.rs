@@ -4,13 +4,13 @@
 //! log, the other nodes are asked whether they have placed it, and answer when they have
 //! ([`crate::engine::clients::waits`]). So this costs nothing while the cluster is idle or unobserved.
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::name::RelPath;
 
 use crate::engine::cluster::latency_tracker::FOLLOWS;
 use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse};
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::name::RelPath;
 use crate::placed::LocalId;
 
 impl Engine {

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft::core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
+use pickbox_types::node_status::{ReplicationLatency, SPREAD_MS};
 
-use crate::node_status::{ReplicationLatency, SPREAD_MS};
 use crate::placed::LocalId;
 
 /// The number of the questions about the followed edit. Those of clients' waits begin at 1.

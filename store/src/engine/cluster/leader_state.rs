@@ -1,6 +1,6 @@
 //! The leader of the log, as far as this node knows.
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
 
 /// After this time without a leader, clients learn that the outcome of a proposed write is unknown.
 pub(super) const UNKNOWN_AFTER_MS: u64 = 10_000;

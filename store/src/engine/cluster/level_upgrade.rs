@@ -1,8 +1,8 @@
 //! What this node knows of the levels: the rules by which all nodes apply the log.
 
-use pickbox_raft::core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
+use pickbox_types::level::Level;
 
-use crate::agreed::level::Level;
 use crate::agreed::payload::Needed;
 
 /// The first entry that this version does not understand, and what it needs.

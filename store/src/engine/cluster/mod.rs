@@ -30,7 +30,9 @@ mod tick;
 mod unsupported;
 mod upgrade;
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::counters::Counters;
+use pickbox_types::level::Level;
 
 use self::comparison::Comparison;
 use self::latency_tracker::LatencyTracker;
@@ -40,8 +42,6 @@ use self::pause_order::Pause;
 use self::peer_status_cache::PeerStatusCache;
 use self::retention_schedule::RetentionSchedule;
 use self::stall_detector::StallDetector;
-use crate::agreed::level::Level;
-use crate::counters::Counters;
 
 /// The state of the work that the nodes do together.
 #[derive(Debug)]

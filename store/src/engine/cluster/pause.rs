@@ -7,19 +7,19 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_fs::{NewFile, Properties};
+use pickbox_raft_core::ids::NodeId;
 use pickbox_types::advice::inert;
+use pickbox_types::name::Name;
+use pickbox_types::requests::{Answer, Scope};
+use pickbox_types::why::cut;
+use pickbox_types::xattr::Xattrs;
 
 use crate::engine::cluster::pause_order::{Order, Pause};
 use crate::engine::cluster::peer_requests::PeerRequest;
 use crate::engine::disk::state_dir::files_called;
 use crate::engine::fatal::Fatal;
-use crate::engine::ports::{Answer, Scope};
 use crate::engine::state::Engine;
-use crate::folder::{NewFile, Properties};
-use crate::name::Name;
-use crate::why::cut;
-use crate::xattr::Xattrs;
 
 /// Files in the state directory that store orders; the time of the order follows in the name, and the latest counts.
 /// A row of the index could be lost, since it is durable only from the next checkpoint on.

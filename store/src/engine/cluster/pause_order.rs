@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
 /// An order to pause or to resume.

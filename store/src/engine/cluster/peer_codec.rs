@@ -1,20 +1,21 @@
 //! Encoded messages between the engines of two nodes.
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::alarm::Alarm;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::hook_status::HookStatus;
+use pickbox_types::mirror_contact::MirrorContact;
+use pickbox_types::name::RelPath;
+use pickbox_types::node_status::{NodeStatus, OverdueWork, WorkKind};
+use pickbox_types::problem_kind::ProblemKind;
+use pickbox_types::requests::HeldFiles;
+use pickbox_types::why::{
+    Disk, FileOnDisk, Kind, NodeFacts, PendingWork, Program, Reason, VersionSummary,
+};
 
-use crate::alarm::Alarm;
-use crate::content_id::ContentId;
 use crate::engine::cluster::pause_order::Order;
 use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse, QUESTIONS_VERSION};
 use crate::engine::peer_message::PeerMessage;
-use crate::engine::ports::HeldFiles;
-use crate::hook_status::HookStatus;
-use crate::mirror_contact::MirrorContact;
-use crate::name::RelPath;
-use crate::node_status::{NodeStatus, OverdueWork, WorkKind};
-use crate::problem_kind::ProblemKind;
-use crate::why::PendingWork;
-use crate::why::{Disk, FileOnDisk, Kind, NodeFacts, Program, Reason, VersionSummary};
 
 /// Reads the bytes of a request or response and encodes the result again, for the fuzzer. `None` if the bytes are
 /// neither.

@@ -1,6 +1,7 @@
 //! Sends requests to the engines of other nodes, and answers theirs.
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::requests::{Answer, HoldChoice};
 
 use crate::engine::cluster::latency_tracker::FOLLOWS;
 use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse, QUESTIONS_VERSION};
@@ -8,7 +9,7 @@ use crate::engine::deletions::rejections::Decider;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::bulk_pace::PACES;
 use crate::engine::peer_message::PeerMessage;
-use crate::engine::ports::{Answer, HoldChoice, Outgoing};
+use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 
 impl Engine {

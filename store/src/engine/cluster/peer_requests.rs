@@ -3,18 +3,18 @@
 //! They share the connection with the pages of a state ([`crate::engine::ENGINE_TAG`]): each node receives them in
 //! order, and a broken connection loses them, so senders repeat them. A request changes nothing on the node that
 //! answers it, except for a person's order to all nodes, or decision about a hold or a snapshot. The longest message of the
-//! connection bounds a request, and [`crate::why`] bounds the texts of a response.
+//! connection bounds a request, and [`pickbox_types::why`] bounds the texts of a response.
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::RelPath;
+use pickbox_types::node_status::NodeStatus;
+use pickbox_types::requests::HeldFiles;
+use pickbox_types::snapshots::SnapshotName;
+use pickbox_types::why::{NodeFacts, cut};
 use serde::{Deserialize, Serialize};
 
-use crate::content_id::ContentId;
 use crate::engine::cluster::pause_order::Order;
-use crate::engine::ports::HeldFiles;
-use crate::name::RelPath;
-use crate::node_status::NodeStatus;
-use crate::snapshots::SnapshotName;
-use crate::why::{NodeFacts, cut};
 
 /// The version of requests and responses. A request of another version is answered with
 /// [`PeerResponse::Unknown`], a response of another version is dropped.

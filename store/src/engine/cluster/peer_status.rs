@@ -1,10 +1,11 @@
 //! The status of the whole cluster. The other nodes are asked only when a client looks, so an idle cluster stays idle.
 //! Their answers are reused for a moment, so many clients cost no more than one.
 
+use pickbox_types::requests::{Answer, Query, Request};
+
 use crate::engine::cluster::peer_requests::PeerRequest;
 use crate::engine::cluster::peer_status_cache::STATUS_REQUESTS_MAX;
 use crate::engine::fatal::Fatal;
-use crate::engine::ports::{Answer, Query, Request};
 use crate::engine::state::Engine;
 
 impl Engine {

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft::core::ids::{Index, NodeId};
-
-use crate::engine::ports::{Answer, PeerReport, Request};
-use crate::node_status::NodeStatus;
-use crate::problem_kind::ProblemKind;
+use pickbox_raft_core::ids::{Index, NodeId};
+use pickbox_types::node_status::NodeStatus;
+use pickbox_types::problem_kind::ProblemKind;
+use pickbox_types::requests::{Answer, PeerReport, Request};
 
 /// A status is not requested again for so long.
 pub(in crate::engine) const FRESH_MS: u64 = 250;

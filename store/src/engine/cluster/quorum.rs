@@ -4,11 +4,11 @@
 //! A proposal cannot be taken back after it was sent: the log repeats it until it is settled. So a write whose client
 //! was told "unknown" may be committed later. A write that was never sent is refused for certain.
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::requests::Answer;
 
 use crate::engine::cluster::leader_state::{REFUSED_AFTER_MS, UNKNOWN_AFTER_MS};
 use crate::engine::outbound::in_flight::{Flight, InFlight};
-use crate::engine::ports::Answer;
 use crate::engine::state::Engine;
 
 impl InFlight {

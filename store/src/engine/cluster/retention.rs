@@ -2,15 +2,16 @@
 //! the leader proposes that, with a wall time. Each node manages the bytes of the versions itself (see
 //! `contents::history` and `syncer`).
 
-use crate::agreed::level::Level;
+use pickbox_types::history_rows::{HISTORY_KEPT_MS, PRUNE_ROWS_MAX};
+use pickbox_types::level::Level;
+use pickbox_types::op::Op;
+use pickbox_types::requests::{Answer, Freshness, PeerReport, Query, Request};
+
 use crate::engine::cluster::retention_schedule::{PRUNE_EVERY_MS, PRUNE_MORE_MS, rows_max};
 use crate::engine::cluster::row_thinning::{PAGE_ROWS, RowThinning};
 use crate::engine::fatal::Fatal;
-use crate::engine::ports::{Answer, Freshness, PeerReport, Query, Request};
 use crate::engine::state::Engine;
 use crate::folder;
-use crate::history_rows::{HISTORY_KEPT_MS, PRUNE_ROWS_MAX};
-use crate::op::Op;
 
 /// The result of comparing the members' clocks is valid for so long.
 const TRUST_MS: u64 = 10 * PRUNE_EVERY_MS;

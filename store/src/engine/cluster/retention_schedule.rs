@@ -1,7 +1,8 @@
 //! When displaced versions are removed from the list.
 
+use pickbox_types::history_rows::HISTORY_ROWS_MAX;
+
 use super::row_thinning::RowThinning;
-use crate::history_rows::HISTORY_ROWS_MAX;
 
 /// Interval at which the leader checks the list,
 pub(in crate::engine) const PRUNE_EVERY_MS: u64 = 60_000;

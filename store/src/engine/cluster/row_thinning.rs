@@ -1,10 +1,10 @@
-//! The choice of rows to remove from a list of versions that is too long. [`crate::thinning`] has the order.
+//! The choice of rows to remove from a list of versions that is too long. [`pickbox_types::thinning`] has the order.
 //!
 //! The leader reads the list a page at a time, and then proposes the chosen rows in several entries.
 
-use crate::history_rows::{HistoryKey, HistoryRow, PRUNE_ROWS_MAX};
-use crate::name::RelPath;
-use crate::thinning::{Directories, HistorySize, Lineage, OldVersion, YOUNG_MS, to_remove};
+use pickbox_types::history_rows::{HistoryKey, HistoryRow, PRUNE_ROWS_MAX};
+use pickbox_types::name::RelPath;
+use pickbox_types::thinning::{Directories, HistorySize, Lineage, OldVersion, YOUNG_MS, to_remove};
 
 /// Rows that are read in one step, some 2 us each.
 pub(super) const PAGE_ROWS: usize = 8_192;

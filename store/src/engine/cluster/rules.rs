@@ -1,12 +1,14 @@
 //! Changes of the folder's rules (`pickbox rule`), and their effect on this node.
 
-use crate::agreed::level::Level;
+use pickbox_types::level::Level;
+use pickbox_types::op::Op;
+use pickbox_types::requests::{Answer, Query, Request};
+use pickbox_types::rules::{RuleChange, RuleRefusal};
+
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::api_write::ApiWrite;
-use crate::engine::ports::{Answer, Outgoing, Query, Request, WatchRequest};
+use crate::engine::ports::{Outgoing, WatchRequest};
 use crate::engine::state::Engine;
-use crate::op::Op;
-use crate::rules::{RuleChange, RuleRefusal};
 
 impl Engine {
     /// Lists the rules, or proposes a change of them.

@@ -1,6 +1,6 @@
 //! Remembers how long the folder has been behind the log.
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
 
 /// Work that waits longer than this is reported.
 pub(in crate::engine) const LATE_MS: u64 = 10_000;

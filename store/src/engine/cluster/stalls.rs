@@ -1,11 +1,12 @@
 //! Reports work that has waited for long, unless its explanation says that this is to be expected.
 
+use pickbox_types::node_status::{OverdueWork, WorkKind};
+
 use crate::engine::clients::explain::{CHECKED_MAX, PendingItem};
 use crate::engine::cluster::stall_detector::LATE_MS;
 use crate::engine::fatal::Fatal;
 use crate::engine::pending::explanation::HealthRule;
 use crate::engine::state::Engine;
-use crate::node_status::{OverdueWork, WorkKind};
 
 impl Engine {
     /// Whether the folder is behind the log, so that it has to be checked without an event.

@@ -4,7 +4,7 @@
 //! and proposes nothing more, while its log still votes and stores entries. A version that understands the entry
 //! continues from there.
 
-use pickbox_raft::core::log::{Content, Entry, Payload};
+use pickbox_raft_core::log::{Content, Entry, Payload};
 
 use crate::agreed::level::VERSION;
 use crate::agreed::payload;

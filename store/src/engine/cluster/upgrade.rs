@@ -5,10 +5,15 @@
 //! minute.
 
 use pickbox_raft::api::Command;
-use pickbox_raft::core::members::Members;
 use pickbox_raft::net::Protocol;
+use pickbox_raft_core::members::Members;
+use pickbox_types::level::Level;
+use pickbox_types::node_status::Rules;
+use pickbox_types::op::Op;
+use pickbox_types::record::FileId;
+use pickbox_types::requests::{Answer, Freshness, PeerReport, Query, Request};
 
-use crate::agreed::level::{Level, VERSION};
+use crate::agreed::level::VERSION;
 use crate::engine::cluster::founding_mark;
 use crate::engine::cluster::level_upgrade::{UpgradeStep, upgrade_step};
 use crate::engine::cluster::peer_status_cache::ANSWER_MS;
@@ -16,11 +21,8 @@ use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::lifecycle::checkpoint_state::CHECKPOINT_LOG_BYTES;
 use crate::engine::outbound::api_write::ApiWrite;
-use crate::engine::ports::{Answer, Freshness, Outgoing, PeerReport, Query, Request};
+use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
-use crate::node_status::Rules;
-use crate::op::Op;
-use crate::record::FileId;
 
 /// The founder of a cluster tries to raise the level for so long after its start.
 const FOUNDING_MS: u64 = 60_000;

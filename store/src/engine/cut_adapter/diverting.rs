@@ -4,25 +4,25 @@
 //! There are two exceptions. Ignore files keep their own guards. And what a client with the lock's token has written, or a
 //! scrub has found rotten, is placed; cuts wait for that.
 
+use pickbox_types::cuts::CutMode;
+use pickbox_types::cuts::doubts::QUEUE_MS;
+use pickbox_types::cuts::marks::{CutMark, CutMarks, Suspicion};
+use pickbox_types::ignored::is_ignore_file;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::observation::{Hint, Observation, Place, Sighting};
+use pickbox_types::op::{Change, Op};
+use pickbox_types::reconcile::{Decision, reconcile};
+use pickbox_types::record::FileId;
+use pickbox_types::services::{ServiceAction, TurnReport};
+use pickbox_types::stat::{Kind, Stat};
+
 use crate::agreed::Touched;
-use crate::cuts::CutMode;
-use crate::cuts::doubts::QUEUE_MS;
-use crate::cuts::marks::{CutMark, CutMarks, Suspicion};
 use crate::engine::cuts::{CutEvent, known_names_in};
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::WaitReason;
 use crate::engine::row_view::{Actual, is_unchanged};
 use crate::engine::state::Engine;
-use crate::folder::{Kind, Stat};
-use crate::ignored::is_ignore_file;
-use crate::name::Name;
-use crate::name::RelPath;
-use crate::observation::{Hint, Observation, Place, Sighting};
-use crate::op::{Change, Op};
 use crate::placed::{LocalId, Placed, Seen};
-use crate::reconcile::{Decision, reconcile};
-use crate::record::FileId;
-use crate::services::{ServiceAction, TurnReport};
 
 /// A file that cannot be placed for so long was changed by the service too, whose version stays.
 const PLACING_MS: u64 = 3_000;

@@ -2,18 +2,20 @@
 
 use std::collections::BTreeSet;
 
+use pickbox_fs::Found;
+use pickbox_types::cuts::marks::{CutMark, Suspicion};
+use pickbox_types::name::RelPath;
+use pickbox_types::reconcile::Base;
+use pickbox_types::requests::Answer;
+use pickbox_types::stat::{Kind, Stat};
+use pickbox_types::time::Time;
+
 use crate::contents::{ContentCommand, OfferRequest, OfferedFile, Reading};
-use crate::cuts::marks::{CutMark, Suspicion};
 use crate::engine::cuts::{CutEffect, CutView, SealedCut, noted_turns};
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::{Outgoing, WatchRequest};
 use crate::engine::state::Engine;
-use crate::folder::{Found, Kind, Stat};
-use crate::name::RelPath;
 use crate::placed::{Placed, Seen};
-use crate::reconcile::Base;
-use crate::requests::Answer;
-use crate::time::Time;
 
 impl Engine {
     pub(super) fn carry_out_for_cuts(&mut self, effect: CutEffect) -> Result<(), Fatal> {

@@ -7,18 +7,18 @@ mod diverting;
 mod effects;
 mod view;
 
-use pickbox_raft::terminal::shell_word;
+use pickbox_support::terminal::shell_word;
+use pickbox_types::alarm::Alarm;
+use pickbox_types::name::RelPath;
+use pickbox_types::op::{Change, Op, Outcome};
+use pickbox_types::pattern::Pattern;
+use pickbox_types::problem_kind::ProblemKind;
+use pickbox_types::rules::{Assignment, OpenFiles};
 
-use crate::alarm::Alarm;
 use crate::engine::cuts::{CutEntry, CutEvent, Cuts};
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::state::Engine;
-use crate::name::RelPath;
-use crate::op::{Change, Op, Outcome};
-use crate::pattern::Pattern;
-use crate::problem_kind::ProblemKind;
-use crate::rules::{Assignment, OpenFiles};
 
 impl Engine {
     /// Hands an event to the cuts, and carries out its effects.

@@ -3,7 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_fs::{Dir, Folder, Found};
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::ignored::Ignored;
+use pickbox_types::kept_cuts::GuardTerms;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::Body;
+use pickbox_types::stat::Stat;
 
 use crate::contents::Quorum;
 use crate::engine::cuts::{Condition, CutView};
@@ -13,14 +19,9 @@ use crate::engine::rows::RowReader;
 use crate::engine::sightings::attributes::AttributesUnknown;
 use crate::engine::sightings::left_out::AllLeftOut;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, Folder, Found, Stat};
-use crate::ignored::Ignored;
 use crate::index::Index;
-use crate::kept_cuts::GuardTerms;
-use crate::name::{Name, RelPath};
 use crate::patches::PatchStore;
 use crate::placed::{LocalId, Seen};
-use crate::record::Body;
 use crate::securing::Obstacle;
 
 impl CutView for Engine {

@@ -1,5 +1,12 @@
 //! Leads an attempt to take a cut from one [`Phase`] to the next.
 
+use pickbox_fs::Whereabouts;
+use pickbox_types::cuts::marks::{CutMark, Suspicion};
+use pickbox_types::cuts::open::OpenFiles;
+use pickbox_types::cuts::{CutTrouble, PauseAnswer};
+use pickbox_types::name::RelPath;
+use pickbox_types::observation::{Question, WatchRequest};
+
 use super::PATHS_PER_PASS;
 use super::jobs::take_job;
 use super::late_files::has_commits;
@@ -10,13 +17,7 @@ use super::service::{Attempt, Interruption, Phase, ServiceCuts, Trouble};
 use super::step::{Step, Task};
 use super::view::Condition;
 use crate::contents::staging::LEFT_BYTES;
-use crate::cuts::marks::{CutMark, Suspicion};
-use crate::cuts::open::OpenFiles;
-use crate::cuts::{CutTrouble, PauseAnswer};
 use crate::engine::fatal::Fatal;
-use crate::folder::Whereabouts;
-use crate::name::RelPath;
-use crate::observation::{Question, WatchRequest};
 use crate::securing::{Obstacle, Secured};
 
 /// How long files are copied whole after one has spoiled a cut.

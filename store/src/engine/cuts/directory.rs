@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use pickbox_types::cuts::CutTrouble;
+use pickbox_types::cuts::marks::{CutMark, CutMarks};
+use pickbox_types::name::RelPath;
+
 use super::sealed::SendFailure;
-use crate::cuts::CutTrouble;
-use crate::cuts::marks::{CutMark, CutMarks};
-use crate::name::RelPath;
 
 /// One such directory.
 #[derive(Debug, Default)]

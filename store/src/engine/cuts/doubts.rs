@@ -1,6 +1,12 @@
-//! Has the [files in doubt](crate::cuts::doubts) read, and takes the readings in.
+//! Has the [files in doubt](pickbox_types::cuts::doubts) read, and takes the readings in.
 
 use std::collections::BTreeSet;
+
+use pickbox_types::content_id::ContentId;
+use pickbox_types::cuts::doubts::{Change, CutDoubts, Occasion, Reading};
+use pickbox_types::cuts::marks::Suspicion;
+use pickbox_types::cuts::open::IoMode;
+use pickbox_types::name::RelPath;
 
 use super::directory::CutDirectory;
 use super::draft::{CutDraft, DraftEntry};
@@ -8,13 +14,8 @@ use super::ports::CutEffect;
 use super::service::{Habits, ServiceCuts};
 use super::step::Step;
 use super::view::Condition;
-use crate::content_id::ContentId;
-use crate::cuts::doubts::{Change, CutDoubts, Occasion, Reading};
-use crate::cuts::marks::Suspicion;
-use crate::cuts::open::IoMode;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::wall_clock::is_long_unchanged;
-use crate::name::RelPath;
 use crate::placed::LocalId;
 
 impl Step<'_> {

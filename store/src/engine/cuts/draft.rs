@@ -4,11 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::content_id::ContentId;
-use crate::cuts::marks::{CutMarks, Suspicion};
-use crate::folder::Stat;
-use crate::ignored::Ignored;
-use crate::name::{Name, RelPath};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::cuts::marks::{CutMarks, Suspicion};
+use pickbox_types::ignored::Ignored;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::stat::Stat;
+
 use crate::placed::Seen;
 use crate::securing::{Secured, SecuredBytes, Trust};
 

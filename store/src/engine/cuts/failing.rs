@@ -4,15 +4,16 @@
 //! no row then lacks its file. Such a service *falls back* to single files, until it does anything else. Any other one
 //! *stalls*: the log stays at its last cut, and the attempts go on.
 
+use pickbox_types::cuts::{CutTrouble, STALE_CUT_MS};
+use pickbox_types::name::RelPath;
+use pickbox_types::record::{Body, Record};
+use pickbox_types::services::{HostTrouble, ServiceAction};
+use pickbox_types::stat::Kind;
+
 use super::service::{ServiceCuts, Trouble};
 use super::step::Step;
-use crate::cuts::{CutTrouble, STALE_CUT_MS};
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::transfers::content_of;
-use crate::folder::Kind;
-use crate::name::RelPath;
-use crate::record::{Body, Record};
-use crate::services::{HostTrouble, ServiceAction};
 
 /// The pause before a report about a stale cut is repeated.
 const REPORT_AGAIN_MS: u64 = 2_000;

@@ -3,30 +3,31 @@
 use std::collections::BTreeMap;
 
 use crossbeam_channel::{Receiver, TryRecvError};
+use pickbox_raft_core::ids::Index;
+use pickbox_types::brake::{BrakeRule, DisplacedVersion};
+use pickbox_types::breaker::HoldRule;
+use pickbox_types::files::{self, FileQuery};
+use pickbox_types::history_rows::HistoryFilter;
+use pickbox_types::kept_cuts::{
+    Arrival, ArrivalSource, CutChanges, CutGuard, FileContent, GoneFile, GuardTerms, MassChange,
+    ServiceKey,
+};
+use pickbox_types::name::RelPath;
+use pickbox_types::op::Op;
+use pickbox_types::past::PastQuery;
+use pickbox_types::record::{Body, FileId, Record};
+use pickbox_types::requests::{Answer, Query};
+use pickbox_types::snapshots::SnapshotChange;
+use pickbox_types::stat::Kind;
+use pickbox_types::thinning::YOUNG_MS;
 
 use super::draft::CutDraft;
 use super::sealed::{CutContent, SealedCut};
 use super::service::Phase;
 use super::step::Step;
-use crate::brake::{BrakeRule, DisplacedVersion};
-use crate::breaker::HoldRule;
 use crate::engine::clock::TICK_MS;
 use crate::engine::deletions::exemptions::{is_in_snapshot, is_never_held, is_packed_on_disk};
 use crate::engine::fatal::Fatal;
-use crate::files::{self, FileQuery, Index};
-use crate::folder::Kind;
-use crate::history_rows::HistoryFilter;
-use crate::kept_cuts::{
-    Arrival, ArrivalSource, CutChanges, CutGuard, FileContent, GoneFile, GuardTerms, MassChange,
-    ServiceKey,
-};
-use crate::name::RelPath;
-use crate::op::Op;
-use crate::past::PastQuery;
-use crate::record::{Body, FileId, Record};
-use crate::requests::{Answer, Query};
-use crate::snapshots::SnapshotChange;
-use crate::thinning::YOUNG_MS;
 
 /// A file is rewritten as a routine if its path has lost so many versions within a day.
 const ROUTINE_VERSIONS: usize = 3;

@@ -5,26 +5,26 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crossbeam_channel::{Receiver, bounded};
+use pickbox_fs::{Folder, FolderError};
+use pickbox_types::cuts::WriteAccess;
+use pickbox_types::cuts::growth::SERVICE_BYTES_MAX;
+use pickbox_types::interim::PATCHED_BYTES_MIN;
+use pickbox_types::name::RelPath;
+use pickbox_types::rules::OpenFiles;
+use pickbox_types::service_lag::OPEN_NAMED_MAX;
 
 use super::draft::{DraftBytes, DraftEntry};
 use super::ports::{CutEffect, Work};
 use super::service::{Interruption, Phase, ServiceCuts};
 use super::step::Step;
 use super::view::Condition;
-use crate::cuts::WriteAccess;
-use crate::cuts::growth::SERVICE_BYTES_MAX;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::transfers::{content_of, large_content};
-use crate::folder::{Folder, FolderError};
-use crate::interim::PATCHED_BYTES_MIN;
-use crate::name::RelPath;
 use crate::patches::PATCHED_BYTES_MAX;
-use crate::rules::OpenFiles;
 use crate::securing::{
     COMPARED_BYTES_MAX, CloneFacts, Cloning, Copier, FileOrder, JobResult, Method, Obstacle,
     PatchStart, Reading, Round, SecuredBytes, Securer, Trust,
 };
-use crate::service_lag::OPEN_NAMED_MAX;
 use crate::sqlite::SideFile;
 use crate::syncer::{SyncJob, sync};
 

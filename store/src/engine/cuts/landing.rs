@@ -1,16 +1,17 @@
 //! Gives the rows of a directory the state of a cut that the log has.
 
+use pickbox_raft_core::ids::Index;
+use pickbox_types::cuts::marks::Suspicion;
+use pickbox_types::name::RelPath;
+use pickbox_types::stat::Kind;
+
 use super::PATHS_PER_PASS;
 use super::draft::{CutDraft, DraftEntry};
 use super::ports::CutEffect;
 use super::service::{Attempt, Phase, ServiceCuts};
 use super::step::{Step, Task};
-use crate::cuts::marks::Suspicion;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::transfers::content_of;
-use crate::files::Index;
-use crate::folder::Kind;
-use crate::name::RelPath;
 use crate::placed::Seen;
 use crate::securing::{COMPARED_PER_COPIED, SecuredBytes, Trust};
 

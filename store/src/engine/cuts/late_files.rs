@@ -4,12 +4,14 @@
 //! database. The pause therefore ends with a second survey, which only adds *late files*. It leaves out the databases
 //! themselves, because these may be newer than the copies, and a deletion makes it fail. Its marks stay for the next cut.
 
+use pickbox_fs::Found;
+use pickbox_types::cuts::marks::{CutMark, CutMarks};
+use pickbox_types::name::RelPath;
+use pickbox_types::stat::Stat;
+
 use super::draft::CutDraft;
 use super::service::{Interruption, ServiceCuts};
 use super::step::Step;
-use crate::cuts::marks::{CutMark, CutMarks};
-use crate::folder::{Found, Stat};
-use crate::name::RelPath;
 use crate::securing::Obstacle;
 use crate::sqlite::SideFile;
 use crate::sqlite::files::may_be_database;

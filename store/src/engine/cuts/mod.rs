@@ -1,4 +1,4 @@
-//! Takes [cuts](crate::cuts) of the services that run here, and brings them into the log.
+//! Takes [cuts](pickbox_types::cuts) of the services that run here, and brings them into the log.
 //!
 //! [`Cuts`] is a state machine that does not know the engine. It takes a [`CutEvent`], reads through a [`CutView`], and
 //! answers with [`CutEffect`]s. `cut_adapter` connects it.
@@ -50,14 +50,15 @@ use self::sending::Sending;
 use self::service::{Phase, ServiceCuts};
 pub(super) use self::survey::known_names_in;
 pub(super) use self::view::{Condition, CutView};
-use crate::cuts::marks::{CutMark, Suspicion};
-use crate::cuts::open::IoMode;
-use crate::cuts::{CutStatus, CutTrouble, PauseAnswer};
+use pickbox_raft_core::ids::Index;
+use pickbox_types::cuts::marks::{CutMark, Suspicion};
+use pickbox_types::cuts::open::IoMode;
+use pickbox_types::cuts::{CutStatus, CutTrouble, PauseAnswer};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::FileId;
+use pickbox_types::requests::Request;
+
 use crate::engine::clock::TICK_MS;
-use crate::files::Index;
-use crate::name::{Name, RelPath};
-use crate::record::FileId;
-use crate::requests::Request;
 
 /// The paths that one pass of the loop surveys, seals or lands. Locks are renewed between the passes.
 const PATHS_PER_PASS: usize = 512;

@@ -3,12 +3,13 @@
 //! With cuts, the disk decides whatever it has. So the log's word is not enough: the index must also say that this disk
 //! had all the service's files, durably, when they were turned on. A folder that was replaced or restored lacks that note.
 
-use crate::cuts::CutMode;
+use pickbox_types::cuts::CutMode;
+use pickbox_types::files;
+use pickbox_types::name::RelPath;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::engine_tables::{drop_meta_of, meta_of, set_meta_of};
-use crate::files;
 use crate::index::Index;
-use crate::name::RelPath;
 
 /// The row of the engine's table with the tokens of those turns.
 const ROW: &str = "cut-turns";

@@ -3,19 +3,20 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use pickbox_raft_core::ids::Index;
+use pickbox_types::cut_part::CutPart;
+use pickbox_types::cuts::PauseAnswer;
+use pickbox_types::cuts::open::PauseReport;
+use pickbox_types::name::RelPath;
+use pickbox_types::observation::WatchRequest;
+use pickbox_types::op::Outcome;
+use pickbox_types::record::FileId;
+use pickbox_types::requests::Request;
+
 use super::sealed::SealedCut;
 use crate::contents::{ContentEvent, Ticket};
-use crate::cut_part::CutPart;
-use crate::cuts::PauseAnswer;
-use crate::cuts::open::PauseReport;
 use crate::engine::sightings::left_out::LeftOut;
-use crate::files::Index;
-use crate::name::RelPath;
-use crate::observation::WatchRequest;
-use crate::op::Outcome;
 use crate::placed::{LocalId, Seen};
-use crate::record::FileId;
-use crate::requests::Request;
 
 /// Something that has happened.
 #[derive(Debug)]

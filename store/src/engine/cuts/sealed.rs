@@ -1,14 +1,14 @@
 //! A cut whose files are secured, as it is handed over to be sent.
 
-use crate::files::Index;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::Step;
+use pickbox_types::name::RelPath;
+use pickbox_types::op::{Incoming, Op};
+use pickbox_types::record::Attributes;
+use pickbox_types::stat::Stat;
 
-use crate::content_id::ContentId;
 use crate::contents::CutCopy;
-use crate::files::Step;
-use crate::folder::Stat;
-use crate::name::RelPath;
-use crate::op::{Incoming, Op};
-use crate::record::Attributes;
 
 /// The steps from the log's tree to a cut.
 #[derive(Debug)]

@@ -2,6 +2,19 @@
 
 use std::ops::Bound;
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::cuts::plan::{
+    ContentSource, ContentsNeeded, PathChange, PathChanges, PathState, plan,
+};
+use pickbox_types::directory_time::stands_for;
+use pickbox_types::files::{self, LOCK_TTL_MS};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::op::{Incoming, Op};
+use pickbox_types::record::{Body, Record};
+use pickbox_types::services::{ServiceAction, TurnReport};
+use pickbox_types::snapshots::SnapshotChange;
+use pickbox_types::stat::Kind;
+
 use super::PATHS_PER_PASS;
 use super::draft::{DraftBytes, DraftEntry};
 use super::ports::CutEffect;
@@ -9,21 +22,10 @@ use super::sealed::{CutContent, CutFile, SealedCut};
 use super::service::{Interruption, Phase, ServiceCuts};
 use super::step::{Step, Task};
 use super::view::Condition;
-use crate::content_id::ContentId;
-use crate::cuts::plan::{ContentSource, ContentsNeeded, PathChange, PathChanges, PathState, plan};
-use crate::directory_time::stands_for;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::transfers::{basis_of, content_of};
-use crate::files::{self, LOCK_TTL_MS};
-use crate::folder::Kind;
-use crate::name::Name;
-use crate::name::RelPath;
-use crate::op::{Incoming, Op};
 use crate::placed::Placed;
-use crate::record::{Body, Record};
 use crate::securing::SecuredBytes;
-use crate::services::{ServiceAction, TurnReport};
-use crate::snapshots::SnapshotChange;
 
 /// A node applies at least so many paths of a cut in a millisecond, even under load.
 const PATHS_PER_MS: u64 = 2;

@@ -9,6 +9,10 @@ mod outgoing;
 use std::collections::VecDeque;
 
 pub(in crate::engine) use self::outgoing::CutEntry;
+use pickbox_types::cut_part::CutPart;
+use pickbox_types::name::RelPath;
+use pickbox_types::op::Outcome;
+
 use self::outgoing::OutgoingCut;
 use super::Cuts;
 use super::ports::CutEffect;
@@ -17,11 +21,8 @@ use super::step::Step;
 use super::view::Condition;
 use crate::contents::message::OfferRefusal;
 use crate::contents::{ContentEvent, Quorum, Ticket};
-use crate::cut_part::CutPart;
 use crate::engine::clients::pending_transactions::Part;
 use crate::engine::fatal::Fatal;
-use crate::name::RelPath;
-use crate::op::Outcome;
 
 /// The cuts on their way, at most one for each service.
 #[derive(Debug, Default)]

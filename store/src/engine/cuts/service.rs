@@ -4,6 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crossbeam_channel::Receiver;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::cuts::doubts::{CutDoubts, Occasion};
+use pickbox_types::cuts::growth::Growth;
+use pickbox_types::cuts::pace::CutPace;
+use pickbox_types::cuts::{CutStatus, CutTrouble};
+use pickbox_types::name::RelPath;
+use pickbox_types::requests::Answer;
+use pickbox_types::service_lag::OPEN_NAMED_MAX;
+use pickbox_types::stat::Stat;
 
 use super::draft::{CutDraft, DraftEntry};
 use super::jobs::Job;
@@ -11,18 +20,9 @@ use super::landing::Landing;
 use super::sealing::Sealing;
 use super::supervisor::Supervisor;
 use super::switch::Switch;
-use crate::cuts::doubts::{CutDoubts, Occasion};
-use crate::cuts::growth::Growth;
-use crate::cuts::pace::CutPace;
-use crate::cuts::{CutStatus, CutTrouble};
 use crate::engine::fatal::Fatal;
-use crate::files::Index;
-use crate::folder::Stat;
 use crate::index::IndexError;
-use crate::name::RelPath;
-use crate::requests::Answer;
 use crate::securing::{FragmentedFiles, JobResult, Obstacle, Overruns, Secured};
-use crate::service_lag::OPEN_NAMED_MAX;
 use crate::sqlite::files::DatabaseStamp;
 use crate::sqlite::paused::Stillness;
 

@@ -5,17 +5,18 @@
 
 use std::mem::Discriminant;
 
+use pickbox_raft_core::ids::Index;
+use pickbox_types::cuts::doubts::CutDoubts;
+use pickbox_types::cuts::marks::CutMark;
+use pickbox_types::name::RelPath;
+
 use super::Cuts;
 use super::draft::CutDraft;
 use super::ports::{CutEffect, CutEvent};
 use super::sealed::SealedCut;
 use super::service::{Habits, Phase, ServiceCuts};
 use super::view::CutView;
-use crate::cuts::doubts::CutDoubts;
-use crate::cuts::marks::CutMark;
 use crate::engine::fatal::Fatal;
-use crate::files::Index;
-use crate::name::RelPath;
 
 /// The rest of a step, for one service.
 #[derive(Debug)]

@@ -1,16 +1,17 @@
-//! The daemon's side of the [messages](crate::cuts::PauseStep) of a supervisor.
+//! The daemon's side of the [messages](pickbox_types::cuts::PauseStep) of a supervisor.
 
 use std::collections::BTreeSet;
+
+use pickbox_raft_core::ids::Index;
+use pickbox_types::cuts::open::{OpenFiles, PauseReport};
+use pickbox_types::cuts::{PAUSE_MAX_MS_ENDED, PauseAnswer, PauseStep, READY_HELD_MS};
+use pickbox_types::requests::Request;
 
 use super::ports::CutEffect;
 use super::service::{Interruption, Phase, ServiceCuts};
 use super::step::Step;
-use crate::cuts::open::{OpenFiles, PauseReport};
-use crate::cuts::{PAUSE_MAX_MS_ENDED, PauseAnswer, PauseStep, READY_HELD_MS};
 use crate::engine::clock::TICK_MS;
 use crate::engine::fatal::Fatal;
-use crate::files::Index;
-use crate::requests::Request;
 
 /// How long the start of a service waits for cuts to be turned on.
 const SWITCH_HELD_MS: u64 = 4_000;

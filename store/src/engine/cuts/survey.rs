@@ -6,6 +6,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use pickbox_fs::{Dir, FolderError, Found};
+use pickbox_types::content_id::INLINE_BYTES_MAX;
+use pickbox_types::cuts::WriteAccess;
+use pickbox_types::cuts::marks::{CutMark, CutMarks, Suspicion};
+use pickbox_types::cuts::open::{IoMode, OpenFile};
+use pickbox_types::directory_time::stands_for;
+use pickbox_types::ignored::{IGNORE_BYTES_MAX, Rules, is_ignore_file, is_own};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::observation::WatchRequest;
+use pickbox_types::record::{Body, Record};
+use pickbox_types::stat::{Kind, Stat};
 use rustix::io::Errno;
 
 use super::draft::{CutDraft, DraftBytes, DraftEntry, Origin, is_unwritten};
@@ -13,21 +24,10 @@ use super::ports::CutEffect;
 use super::service::{Interruption, ServiceCuts};
 use super::step::{Step, Task};
 use super::view::CutView;
-use crate::content_id::INLINE_BYTES_MAX;
-use crate::cuts::WriteAccess;
-use crate::cuts::marks::{CutMark, CutMarks, Suspicion};
-use crate::cuts::open::{IoMode, OpenFile};
-use crate::directory_time::stands_for;
 use crate::engine::fatal::Fatal;
 use crate::engine::row_view::is_unchanged;
 use crate::engine::sightings::left_out::LeftOut;
-use crate::folder::{Dir, FolderError, Found, Kind, Stat};
-use crate::ignored::{IGNORE_BYTES_MAX, Rules, is_ignore_file, is_own};
-use crate::name::Name;
-use crate::name::RelPath;
-use crate::observation::WatchRequest;
 use crate::placed::{Placed, Seen};
-use crate::record::{Body, Record};
 use crate::securing::Obstacle;
 use crate::sqlite::files::{filled_wal, has_side_content, may_be_database};
 

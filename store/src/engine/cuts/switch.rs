@@ -3,8 +3,8 @@
 #[cfg(test)]
 mod tests;
 
-use crate::cuts::CutMode;
-use crate::name::RelPath;
+use pickbox_types::cuts::CutMode;
+use pickbox_types::name::RelPath;
 
 /// The pause after a report that failed.
 const AGAIN_MS: u64 = 1_000;

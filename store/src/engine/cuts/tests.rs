@@ -2,14 +2,14 @@
 
 mod rig;
 
+use pickbox_types::cuts::{CutMode, CutTrouble, PauseAnswer, PauseStep, STALE_CUT_MS};
+use pickbox_types::op::Op;
+use pickbox_types::services::{ServiceAction, ServiceChange, TurnReport};
 use proptest::prelude::*;
 
 use self::rig::{Rig, TOKEN};
 use super::{CutEvent, Cuts, noted_turns};
 use crate::agreed::world::rel;
-use crate::cuts::{CutMode, CutTrouble, PauseAnswer, PauseStep, STALE_CUT_MS};
-use crate::op::Op;
-use crate::services::{ServiceAction, ServiceChange, TurnReport};
 
 fn ready() -> PauseStep {
     PauseStep::Ready { open: Vec::new(), pause_max_ms: 1_000 }

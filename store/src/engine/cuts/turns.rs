@@ -1,6 +1,11 @@
 //! Follows the turns and modes of the log, and tells it what the [`Switch`] decides.
 
 use crossbeam_channel::{Receiver, TryRecvError, bounded};
+use pickbox_raft_core::ids::Index;
+use pickbox_types::cuts::{CutMode, PauseAnswer};
+use pickbox_types::name::RelPath;
+use pickbox_types::requests::{Answer, Freshness, Query, Request};
+use pickbox_types::services::{ServiceAction, ServiceChange, TurnReport};
 
 use super::directory::CutDirectory;
 use super::noted_turns::is_deciding_disk;
@@ -9,12 +14,7 @@ use super::service::{Interruption, Phase, ServiceCuts};
 use super::step::{Step, Task};
 use super::switch::{Standing, Switch, SwitchOrder};
 use super::view::Condition;
-use crate::cuts::{CutMode, PauseAnswer};
 use crate::engine::fatal::Fatal;
-use crate::files::Index;
-use crate::name::RelPath;
-use crate::requests::{Answer, Freshness, Query, Request};
-use crate::services::{ServiceAction, ServiceChange, TurnReport};
 
 impl Step<'_> {
     fn logged_mode(&self, directory: &RelPath) -> CutMode {

@@ -3,15 +3,15 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft::terminal::shell_word;
+use pickbox_support::terminal::shell_word;
+use pickbox_types::alarm::Alarm;
+use pickbox_types::name::RelPath;
+use pickbox_types::problem_kind::ProblemKind;
 use pickbox_types::sqlite::state::Programs;
 
-use crate::alarm::Alarm;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::name::RelPath;
 use crate::placed::LocalId;
-use crate::problem_kind::ProblemKind;
 use crate::sqlite::files::user_of;
 
 /// The most conflict copies that a report looks at.

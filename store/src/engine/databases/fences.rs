@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::folder::File;
-use crate::name::RelPath;
+use pickbox_fs::File;
+use pickbox_types::name::RelPath;
 
 /// The most fences. Each takes a file descriptor, and without one a read-only connection can only get an error.
 const FENCES_MAX: usize = 64;

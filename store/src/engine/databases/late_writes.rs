@@ -4,15 +4,16 @@
 //! Such a connection does not notice, and goes on with the old file and the old log. Both wait in quarantine until it is
 //! closed. If the log has anything then, they return to the folder as a conflict copy.
 
+use pickbox_fs::lease::Lease;
+use pickbox_fs::{Dir, Found};
+use pickbox_types::name::Name;
 use pickbox_types::sqlite::SideFile;
+use pickbox_types::stat::Stat;
 
 use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
 use crate::engine::pending::reason::Quarantined;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, Found, Stat};
-use crate::lease::Lease;
-use crate::name::Name;
 use crate::placed::{LocalId, Placed};
 use crate::sqlite::files::{OpenDatabase, may_be_database};
 

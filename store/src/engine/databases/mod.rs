@@ -10,7 +10,7 @@
 //! - `placing` brings changes of the log to a database, as [`crate::sqlite::placing`] allows. `alarms` reports what has to
 //!   wait. `late_writes` saves what a connection writes that got the old file in the moment of an exchange.
 //!
-//! [`Level::RULES`]: crate::agreed::level::Level::RULES
+//! [`Level::RULES`]: pickbox_types::level::Level::RULES
 
 mod alarms;
 mod fences;
@@ -22,11 +22,12 @@ mod side_files;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::Name;
+
 use self::fences::Fences;
 use self::pace::CopyPace;
 use self::placing::WaitingChange;
-use crate::content_id::ContentId;
-use crate::name::Name;
 use crate::placed::LocalId;
 use crate::sqlite::files::DatabaseStamp;
 

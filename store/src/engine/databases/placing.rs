@@ -2,24 +2,24 @@
 
 use std::sync::Arc;
 
+use pickbox_fs::lease::Lease;
+use pickbox_fs::{Dir, FolderError, Found};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::history_rows::{HistoryFilter, Reason};
+use pickbox_types::name::Name;
+use pickbox_types::observation::Hint;
+use pickbox_types::reconcile::Base;
+use pickbox_types::record::{Body, FileId, Record, VersionVector};
 use pickbox_types::sqlite::state::Hindrance;
 use pickbox_types::sqlite::{DatabaseHeader, SideFile, has_database_size};
 
 use super::late_writes::kept_wal_name;
-use crate::content_id::ContentId;
 use crate::engine::clock::TICK_MS;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason};
 use crate::engine::outbound::transfers::content_of;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Found};
-use crate::history_rows::{HistoryFilter, Reason};
-use crate::lease::Lease;
-use crate::name::Name;
-use crate::observation::Hint;
 use crate::placed::{LocalId, Placed, Seen};
-use crate::reconcile::Base;
-use crate::record::{Body, FileId, Record, VersionVector};
 use crate::sqlite::files::{DatabaseStamp, is_empty, may_be_database, user_of};
 use crate::sqlite::held::HeldDatabase;
 use crate::sqlite::placing::{Attempt, Cleared, DatabasePlacer, DatabaseWait, StagedVersion};

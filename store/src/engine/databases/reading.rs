@@ -2,14 +2,20 @@
 
 use std::sync::Arc;
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_fs::{Dir, Found};
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::level::Level;
 use pickbox_types::moment_scope::MomentScope;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::observation::{Hint, Seen};
+use pickbox_types::reconcile::Base;
+use pickbox_types::record::Body;
 use pickbox_types::sqlite::DatabaseHeader;
+use pickbox_types::stat::Stat;
 
 use super::pace::{CopyPlan, FileActivity};
 use crate::agreed::Touched;
-use crate::agreed::level::Level;
-use crate::content_id::ContentId;
 use crate::contents::{CopyEffort, Reading, Ticket};
 use crate::engine::clients::pending_transactions::Part;
 use crate::engine::fatal::Fatal;
@@ -17,12 +23,7 @@ use crate::engine::gates::Activity;
 use crate::engine::ports::{Outgoing, WatchRequest};
 use crate::engine::sightings::LOOK_MS;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, Found, Stat};
-use crate::name::{Name, RelPath};
-use crate::observation::{Hint, Seen};
 use crate::placed::{LocalId, Placed};
-use crate::reconcile::Base;
-use crate::record::Body;
 use crate::sqlite::files::{DatabaseStamp, OpenDatabase, age_ms, filled_wal, may_be_database};
 use crate::sqlite::journal_gate::remove_unused_journal;
 use crate::sqlite::placing::recover;

@@ -3,17 +3,17 @@
 //! The log can still have such files: from before the upgrade, or from a client. They are never written to a folder
 //! beside a database, and their deletion removes only copies that came from the log.
 
+use pickbox_fs::{Dir, Found};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::observation::Hint;
+use pickbox_types::record::{Body, Record};
 use pickbox_types::sqlite::SideFile;
 
 use super::reading::author_of_base;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason};
 use crate::engine::state::Engine;
-use crate::folder::{Dir, Found};
-use crate::name::{Name, RelPath};
-use crate::observation::Hint;
 use crate::placed::{LocalId, Placed};
-use crate::record::{Body, Record};
 
 impl Engine {
     /// The database to which a name in a directory belongs as a side file.

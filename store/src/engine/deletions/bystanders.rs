@@ -9,13 +9,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::breaker::HoldRule;
+use pickbox_types::breaker::HoldRule;
+use pickbox_types::record::FileId;
+use pickbox_types::series::SeriesEnd;
+
 use crate::engine::deletions::losses::{DeletedKind, Deletion, Fate, Loss};
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::placed::LocalId;
-use crate::record::FileId;
-use crate::series::SeriesEnd;
 
 /// The most deletions that count as few: in one directory, and in one series.
 pub(super) const FEW: usize = 16;

@@ -5,7 +5,8 @@
 
 use std::collections::{BTreeSet, BinaryHeap, VecDeque};
 
-use crate::breaker::Verdict;
+use pickbox_types::breaker::Verdict;
+
 use crate::placed::{HoldNote, LocalId};
 
 /// The deletions that have yet to enter their hold. They count as not weighed until then, also after a crash.

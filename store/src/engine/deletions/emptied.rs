@@ -5,16 +5,18 @@
 //! watcher gathers them, and a hold may keep them until a person decides. So the change of the directory depends on
 //! them, and on no later ones.
 
+use pickbox_fs::{FolderError, Found};
+use pickbox_types::name::Name;
+use pickbox_types::observation::Hint;
+use pickbox_types::record::Body;
+use pickbox_types::stat::{Kind, Stat};
+
 use crate::engine::fatal::Fatal;
 use crate::engine::order::WAIT_MS;
 use crate::engine::pending::prerequisites::{DeletionSearch, Prerequisites};
 use crate::engine::pending::reason::Blocker;
 use crate::engine::state::Engine;
-use crate::folder::{FolderError, Found, Kind, Stat};
-use crate::name::Name;
-use crate::observation::Hint;
 use crate::placed::{LocalId, Placed};
-use crate::record::Body;
 
 /// Rows that one draft checks below a directory. The search of a larger directory goes on in the next one.
 const SEARCHED_MAX: usize = 10_000;

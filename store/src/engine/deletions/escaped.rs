@@ -4,21 +4,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::agreed::level::Level;
+use pickbox_types::files::{Check, Expect, FileAnswer, Source, Step, Transaction};
+use pickbox_types::history_rows::{HistoryFilter, HistoryRow, Reason};
+use pickbox_types::level::Level;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::{Body, FileId};
+use pickbox_types::requests::{Answer, Freshness, HoldChoice, Query, Request};
+use pickbox_types::restoring::FileData;
+use pickbox_types::zones::Zones;
+
 use crate::engine::deletions::bystanders::{DirectoryLosses, FEW};
 use crate::engine::deletions::losses::{Fate, Loss};
 use crate::engine::deletions::rejections::Decider;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
-use crate::engine::ports::{Answer, Freshness, HoldChoice, Query, Request};
 use crate::engine::state::Engine;
-use crate::files::{Check, Expect, FileAnswer, Source, Step, Transaction};
-use crate::history_rows::{HistoryFilter, HistoryRow, Reason};
-use crate::name::RelPath;
-use crate::record::{Body, FileId};
-use crate::restoring::FileData;
 use crate::state_file::{self, Survives};
-use crate::zones::Zones;
 
 /// The file in the state directory. Like the rows of a hold, it outlasts a restart.
 const ESCAPED_FILE: &str = "escaped";

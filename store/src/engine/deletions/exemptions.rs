@@ -1,10 +1,11 @@
 //! Losses that no guard counts, with or without cuts.
 
-use crate::brake::DisplacedVersion;
-use crate::folder::Folder;
+use pickbox_fs::Folder;
+use pickbox_types::brake::DisplacedVersion;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::rules::Holding;
+
 use crate::index::Index;
-use crate::name::{Name, RelPath};
-use crate::rules::Holding;
 
 /// Whether the rule `hold=never` covers a path.
 pub(in crate::engine) fn is_never_held(index: &Index, path: &RelPath, is_directory: bool) -> bool {

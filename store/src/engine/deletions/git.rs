@@ -8,7 +8,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::content_id::ContentId;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::git_index::checked_out;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::Body;
+use pickbox_types::reftable;
+use pickbox_types::stat::Stat;
+
 use crate::engine::deletions::exemptions::{
     has_of_git, is_loose_object, is_part_of_pack, repository_of_refs,
 };
@@ -17,12 +23,7 @@ use crate::engine::deletions::repositories::hash;
 use crate::engine::fatal::Fatal;
 use crate::engine::git::reading::named;
 use crate::engine::state::Engine;
-use crate::folder::Stat;
-use crate::git_index::checked_out;
-use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed};
-use crate::record::Body;
-use crate::reftable;
 
 /// Names in a directory of packs that are checked for a pack.
 const PACKS_MAX: usize = 64;

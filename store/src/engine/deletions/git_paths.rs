@@ -1,6 +1,6 @@
 //! Reads the paths that git writes into the files `.git` and `commondir` (gitrepository-layout(5)).
 
-use crate::name::{Name, PATH_BYTES_MAX, RelPath};
+use pickbox_types::name::{Name, PATH_BYTES_MAX, RelPath};
 
 /// The path in a file `.git`.
 pub(super) fn of_link(link: &[u8]) -> Option<&[u8]> {

@@ -1,10 +1,10 @@
 //! Deletions of this disk before they are proposed (trap T20).
 //!
-//! They are known only to the node where the files were deleted. The rule is in [`crate::breaker`]. The row of a
+//! They are known only to the node where the files were deleted. The rule is in [`pickbox_types::breaker`]. The row of a
 //! deleted file is in one of these states, which [`Pending`] owns:
 //!
 //! - *fresh*: not weighed yet ([`crate::engine::deletions::weigh`]). None is weighed before the watcher has reported all
-//!   deletions that it knows ([`Sighting::DeletionsComplete`](crate::observation::Sighting::DeletionsComplete)), nor
+//!   deletions that it knows ([`Sighting::DeletionsComplete`](pickbox_types::observation::Sighting::DeletionsComplete)), nor
 //!   during a walk of the folder, which may find the same inode elsewhere.
 //! - *passed*: in the outbox like any change.
 //! - *held*: not proposed before a person approves. The state is stored in the row, so that it survives a restart. It
@@ -13,16 +13,18 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use crate::breaker::{Breaker, HoldRule, WINDOW_MS};
+use pickbox_types::breaker::{Breaker, HoldRule, WINDOW_MS};
+use pickbox_types::ignored::IGNORE_FILE;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::FileId;
+use pickbox_types::requests::HoldChoice;
+use pickbox_types::series::{Series, WAIT_MS_MAX};
+use pickbox_types::time::Time;
+
 use crate::engine::deletions::losses::{Fate, Loss};
 use crate::engine::pending::Pending;
-use crate::engine::ports::{HoldChoice, HoldLine};
-use crate::ignored::IGNORE_FILE;
-use crate::name::RelPath;
+use crate::engine::ports::HoldLine;
 use crate::placed::{HoldNote, LocalId};
-use crate::record::FileId;
-use crate::series::{Series, WAIT_MS_MAX};
-use crate::time::Time;
 
 /// The state of the mass-deletion check and of its holds.
 #[derive(Debug, Default)]

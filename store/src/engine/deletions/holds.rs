@@ -3,7 +3,16 @@
 
 use std::collections::BTreeSet;
 
-use crate::breaker::{Breaker, Verdict};
+use pickbox_fs::{FolderError, NewFile, Properties};
+use pickbox_types::breaker::{Breaker, Verdict};
+use pickbox_types::name::Name;
+use pickbox_types::record::Body;
+use pickbox_types::requests::{Answer, HoldChoice};
+use pickbox_types::rules::{Assignment, Holding};
+use pickbox_types::stat::{Kind, Stat};
+use pickbox_types::time::Time;
+use pickbox_types::xattr::Xattrs;
+
 use crate::engine::deletions::decisions::{Intake, Turn};
 use crate::engine::deletions::exemptions::is_never_held;
 use crate::engine::deletions::held_deletions::{HoldFacts, HoldKind, chosen};
@@ -11,15 +20,8 @@ use crate::engine::deletions::losses::Fate;
 use crate::engine::disk::state_dir::files_called;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::wall_clock::wall_ms;
-use crate::engine::ports::{Answer, HoldChoice};
 use crate::engine::state::Engine;
-use crate::folder::{FolderError, Kind, NewFile, Properties, Stat};
-use crate::name::Name;
 use crate::placed::{Hold, HoldNote, LocalId, Placed, Seen};
-use crate::record::Body;
-use crate::rules::{Assignment, Holding};
-use crate::time::Time;
-use crate::xattr::Xattrs;
 
 /// Inodes of deleted files that are kept. A moved file beyond that counts as deleted and created.
 const GONE_MAX: usize = 262_144;

@@ -1,15 +1,17 @@
 //! Lists the holds of this node, and their files.
 
+use pickbox_types::name::RelPath;
+use pickbox_types::node_status::HeldOverwrites;
+use pickbox_types::record::{Body, FileId};
+use pickbox_types::requests::{Answer, HeldFiles, HoldChoice};
+
 use crate::engine::deletions::held_deletions::HoldKind;
 use crate::engine::deletions::holds::is_overwritten;
 use crate::engine::deletions::summaries::HeldRow;
 use crate::engine::fatal::Fatal;
-use crate::engine::ports::{Answer, HeldFiles, HoldChoice, HoldLine};
+use crate::engine::ports::HoldLine;
 use crate::engine::state::Engine;
-use crate::name::RelPath;
-use crate::node_status::HeldOverwrites;
 use crate::placed::LocalId;
-use crate::record::{Body, FileId};
 
 /// The most bytes of paths in one answer, which may have to fit into a message to another node.
 const PAGE_BYTES_MAX: usize = 32 * 1024;

@@ -1,20 +1,21 @@
 //! Finds the deletions that count as losses. These do not:
 //!
-//! - of a file whose content another remaining file has: it was copied and removed ([`crate::data_loss`]);
+//! - of a file whose content another remaining file has: it was copied and removed ([`pickbox_types::data_loss`]);
 //! - of what git still has ([`super::git`]);
 //! - of a path with the rule `hold=never`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::brake::DisplacedVersion;
-use crate::content_id::ContentId;
-use crate::data_loss::{self, DeletedFile};
+use pickbox_types::brake::DisplacedVersion;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::data_loss::{self, DeletedFile};
+use pickbox_types::name::RelPath;
+use pickbox_types::record::{Body, FileId, Record};
+
 use crate::engine::deletions::survey::Survey;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::name::RelPath;
 use crate::placed::LocalId;
-use crate::record::{Body, FileId, Record};
 
 /// Files with one content that are checked for remaining copies; more count as deleted.
 const COPIES_MAX: usize = 1_024;

@@ -35,6 +35,9 @@ mod vacancies;
 mod vanish;
 mod weigh;
 
+use pickbox_types::brake::BrakeRule;
+use pickbox_types::breaker::HoldRule;
+
 use self::decisions::{Decisions, Intake};
 use self::held_deletions::HeldDeletions;
 use self::overwrite_count::Overwrites;
@@ -44,8 +47,6 @@ use self::reviews::Reviews;
 use self::summaries::HoldSummaries;
 use self::vacancies::Vacancies;
 use self::weigh::EndedSeries;
-use crate::brake::BrakeRule;
-use crate::breaker::HoldRule;
 
 /// A file that lost its place to another one may be found elsewhere for this time. Then it counts as deleted.
 pub(super) const MISSING_MS: u64 = 500;

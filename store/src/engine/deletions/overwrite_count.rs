@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use pickbox_types::brake::{Brake, BrakeRule, DisplacedVersion, HistoryRoom};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::record::FileId;
 use serde::{Deserialize, Serialize};
-
-use crate::brake::{Brake, BrakeRule, DisplacedVersion, HistoryRoom};
-use crate::content_id::ContentId;
-use crate::record::FileId;
 
 /// The state of the brake on mass overwriting.
 #[derive(Debug, Default)]

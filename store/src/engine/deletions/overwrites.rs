@@ -1,4 +1,4 @@
-//! Holds changes before the last good versions would leave the histories. The rule is in [`crate::brake`].
+//! Holds changes before the last good versions would leave the histories. The rule is in [`pickbox_types::brake`].
 //!
 //! Bytes count alike whether their file is deleted, overwritten, or replaced under any name. A change is weighed when it
 //! is about to be proposed, and counted when it is applied. A series of deletions is also weighed as a whole before that.
@@ -6,13 +6,20 @@
 //!
 //! Held overwrites share the holds of deletions. Their rows carry [`Hold::Overwrite`], which survives a restart.
 
-use pickbox_raft::core::ids::{Index as LogIndex, NodeId};
+use pickbox_fs::Space;
+use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
+use pickbox_types::brake::{Brake, BrakeRule, DisplacedVersion, HistoryRoom};
+use pickbox_types::breaker::Verdict;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::history_rows::HistoryFilter;
+use pickbox_types::ignored::is_ignore_file;
+use pickbox_types::kept_cuts::GuardTerms;
+use pickbox_types::level::Level;
+use pickbox_types::op::{Change, Op};
+use pickbox_types::reconcile::{Decision, Part};
+use pickbox_types::record::{Body, FileId, Record};
 
 use crate::agreed::Touched;
-use crate::agreed::level::Level;
-use crate::brake::{Brake, BrakeRule, DisplacedVersion, HistoryRoom};
-use crate::breaker::Verdict;
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::engine::cluster::peer_requests::PeerRequest;
 use crate::engine::cluster::peer_status_cache::ANSWER_MS;
 use crate::engine::deletions::exemptions::{is_in_snapshot, is_never_held};
@@ -25,14 +32,7 @@ use crate::engine::outbound::transfers::content_of;
 use crate::engine::outbound::wall_clock::wall_ms;
 use crate::engine::pending::reason::Blocker;
 use crate::engine::state::Engine;
-use crate::folder::Space;
-use crate::history_rows::HistoryFilter;
-use crate::ignored::is_ignore_file;
-use crate::kept_cuts::GuardTerms;
-use crate::op::{Change, Op};
 use crate::placed::{Hold, LocalId, Placed};
-use crate::reconcile::{Decision, Part};
-use crate::record::{Body, FileId, Record};
 
 /// The row of the engine's table with the count.
 const COUNT_ROW: &str = "overwrites";

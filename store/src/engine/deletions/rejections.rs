@@ -4,11 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crossbeam_channel::{Receiver, Sender, TryRecvError, bounded};
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::name::RelPath;
+use pickbox_types::requests::{Answer, Request};
 use serde::{Deserialize, Serialize};
-
-use crate::engine::ports::{Answer, Request};
-use crate::name::RelPath;
 
 /// Files in one restore. So many may have any size.
 const RESTORED_TOGETHER: usize = 32;

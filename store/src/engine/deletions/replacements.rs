@@ -2,20 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::content_id::INLINE_BYTES_MAX;
+use pickbox_types::data_loss;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::Body;
+use pickbox_types::series::SeriesEnd;
+use pickbox_types::stat::Kind;
 
 use crate::agreed::Touched;
-use crate::content_id::INLINE_BYTES_MAX;
-use crate::data_loss;
 use crate::engine::deletions::losses::{DeletedKind, Deletion, Fate, Loss};
 use crate::engine::deletions::vacancies::{Moment, Vacancy};
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::folder::Kind;
-use crate::name::RelPath;
 use crate::placed::{LocalId, Placed};
-use crate::record::Body;
-use crate::series::SeriesEnd;
 
 impl Engine {
     fn moment(&self) -> Moment {

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use crate::breaker::WINDOW_MS;
-use crate::name::{Name, RelPath};
+use pickbox_types::breaker::WINDOW_MS;
+use pickbox_types::name::{Name, RelPath};
 
 /// Paths of all repositories that are kept. A repository that would exceed this is not known.
 const NAMES_MAX: usize = 1024 * 1024;

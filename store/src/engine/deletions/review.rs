@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use pickbox_types::series::SeriesEnd;
+use pickbox_types::zones::Zone;
+
 use crate::engine::deletions::reviews::ReviewNumber;
 use crate::engine::deletions::survey::Survey;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::series::SeriesEnd;
-use crate::zones::Zone;
 
 impl Engine {
     /// The watcher has reported all that a flush of a zone waits for. Returns the review after which the holds are up to

@@ -3,8 +3,9 @@
 //! A review ends a hold whose files have copies or successors by now. It is owed after a file has arrived. A flush does
 //! not answer before the review that was owed at its time has ended, or it would name a hold that is about to end.
 
+use pickbox_types::series::{PAUSE_MS, WAIT_MS_MAX};
+
 use crate::engine::deletions::survey::Survey;
-use crate::series::{PAUSE_MS, WAIT_MS_MAX};
 
 /// A review of the holds is followed by a rest of one millisecond for so many held rows.
 const REVIEWED_PER_MS: usize = 10;

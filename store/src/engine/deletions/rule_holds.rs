@@ -4,18 +4,19 @@
 //! That change is held, and not the removals that follow from it. So the cluster never has a rule that is only half
 //! applied, and a rejection only has to bring back the former ignore file or name.
 
-use crate::agreed::level::Level;
-use crate::breaker::WINDOW_MS;
-use crate::content_id::ContentId;
+use pickbox_types::breaker::WINDOW_MS;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::ignored::is_ignore_file;
+use pickbox_types::level::Level;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::{Body, FileId};
+
 use crate::engine::deletions::exemptions::is_never_held;
 use crate::engine::deletions::held_deletions::HoldKind;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::wall_clock::wall_ms;
 use crate::engine::state::Engine;
-use crate::ignored::is_ignore_file;
-use crate::name::RelPath;
 use crate::placed::{Hold, LocalId, Placed};
-use crate::record::{Body, FileId};
 
 /// Such a change that passed. Those within the breaker's window count together.
 #[derive(Clone, Copy, Debug)]

@@ -5,12 +5,13 @@
 
 use std::collections::BTreeSet;
 
+use pickbox_types::record::FileId;
+use pickbox_types::zones::Zones;
+
 use crate::engine::deletions::losses::{Deletion, Loss};
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::placed::LocalId;
-use crate::record::FileId;
-use crate::zones::Zones;
 
 impl Engine {
     /// The services that have no part in a mass deletion of the files below `newest`.

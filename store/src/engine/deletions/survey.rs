@@ -6,8 +6,8 @@
 //! like each row that the survey does not know.
 
 use foldhash::HashMap;
+use pickbox_types::content_id::ContentId;
 
-use crate::content_id::ContentId;
 use crate::engine::deletions::losses::Deletion;
 use crate::placed::LocalId;
 

@@ -5,13 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::breaker::WINDOW_MS;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::FileId;
+use pickbox_types::series::PAUSE_MS;
 
-use crate::breaker::WINDOW_MS;
-use crate::name::RelPath;
 use crate::placed::LocalId;
-use crate::record::FileId;
-use crate::series::PAUSE_MS;
 
 /// The most renames that are remembered.
 const RENAMES_MAX: usize = 16_384;

@@ -3,16 +3,18 @@
 //! Such a file is *missing* for half a second, in which it may be found elsewhere. Then it counts as deleted, and
 //! `weigh` decides about the deletion.
 
-use crate::content_id::INLINE_BYTES_MAX;
+use pickbox_fs::Found;
+use pickbox_types::content_id::INLINE_BYTES_MAX;
+use pickbox_types::name::{DEPTH_MAX, Name, RelPath};
+use pickbox_types::reconcile::Base;
+use pickbox_types::stat::{Kind, Stat};
+
 use crate::engine::deletions::MISSING_MS;
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::WatchRequest;
 use crate::engine::sightings::GIVEN_UP_MAX;
 use crate::engine::state::Engine;
-use crate::folder::{Found, Kind, Stat};
-use crate::name::{DEPTH_MAX, Name, RelPath};
 use crate::placed::{LocalId, Placed, Seen};
-use crate::reconcile::Base;
 
 /// Rows without a name that are checked after one walk; the next walk checks the rest.
 const NAMELESS_MAX: usize = 65_536;

@@ -1,12 +1,15 @@
 //! Decides whether the deletions of this node pass or are held (trap T20).
 //!
-//! They are weighed together when their [series](crate::series) ends. The files that make up for them may come later:
+//! They are weighed together when their [series](pickbox_types::series) ends. The files that make up for them may come later:
 //! `npm ci` deletes first, and `git checkout` writes its index last. So a large series waits for such work too, and a
 //! young hold is [reviewed](super::review).
 
 use std::collections::BTreeSet;
 
-use crate::breaker::{FolderSize, HoldRule};
+use pickbox_types::breaker::{FolderSize, HoldRule};
+use pickbox_types::record::FileId;
+use pickbox_types::series::SeriesEnd;
+
 use crate::engine::deletions::losses::{DeletedKind, Deletion, Fate, Loss};
 use crate::engine::deletions::survey::Survey;
 use crate::engine::fatal::Fatal;
@@ -14,8 +17,6 @@ use crate::engine::gates::Activity;
 use crate::engine::outbound::wall_clock::wall_ms;
 use crate::engine::state::Engine;
 use crate::placed::{Hold, LocalId, Placed};
-use crate::record::FileId;
-use crate::series::SeriesEnd;
 
 /// The longest time that deletions wait for git to end a command.
 const GIT_MS_MAX: u64 = 30_000;

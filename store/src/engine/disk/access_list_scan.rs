@@ -1,6 +1,7 @@
 //! The one-time scan of this disk for access lists.
 
-use crate::agreed::level::Level;
+use pickbox_types::level::Level;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::engine_tables::{meta_of, set_meta_of};
 use crate::index::Index;

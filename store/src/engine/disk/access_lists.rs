@@ -5,15 +5,17 @@
 //! upgrade from 0.2.0, to find the lists that are too long for the log, and once at [`Level::RULES`]: since then the log
 //! also has the rights of the owning group that the mask hides, and lists that have a mask but name nobody.
 
-use crate::access_list::{AccessList, Lists, Principal};
-use crate::agreed::level::Level;
+use pickbox_fs::{AccountUnknown, Dir, ReplicatedAttributes, UserAttributes};
+use pickbox_types::access_list::{AccessList, Lists, Principal};
+use pickbox_types::level::Level;
+use pickbox_types::stat::Stat;
+use pickbox_types::xattr::Xattrs;
+
 use crate::engine::disk::access_list_scan::{AccessListScan, ScanReason};
 use crate::engine::disk::owners::Owners;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::folder::{AccountUnknown, Dir, ReplicatedAttributes, Stat, UserAttributes};
 use crate::placed::{LocalId, Seen};
-use crate::xattr::Xattrs;
 
 /// Rows that are examined in one tick.
 const PAGE_ROWS: usize = 256;

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::folder::{AccountQuery, AccountUnknown, Accounts};
+use pickbox_fs::{AccountQuery, AccountUnknown, Accounts};
+
 use crate::placed::LocalId;
 
 /// The rows that wait, by the look-up that they wait for, with its last result.

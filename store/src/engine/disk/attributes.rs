@@ -1,10 +1,12 @@
 //! Attributes of files, between the words of the log and the numbers of this host.
 
+use pickbox_fs::{AccountUnknown, KeptNumbers, Properties};
+use pickbox_types::owner::OwnerRule;
+use pickbox_types::record::{Attributes, Body, FileId, Record};
+use pickbox_types::stat::Stat;
+
 use crate::engine::state::Engine;
-use crate::folder::{AccountUnknown, KeptNumbers, Properties, Stat};
-use crate::owner::OwnerRule;
 use crate::placed::Seen;
-use crate::record::{Attributes, Body, FileId, Record};
 
 impl Engine {
     /// See [`Owners::seen`](crate::engine::disk::owners::Owners::seen).

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use pickbox_fs::{Dir, FolderError};
+use pickbox_types::name::{DEPTH_MAX, RelPath};
+use pickbox_types::record::FileId;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError};
-use crate::name::{DEPTH_MAX, RelPath};
 use crate::placed::LocalId;
-use crate::record::FileId;
 
 /// Directories that are kept open; when there are more, all are closed.
 const DIRS_MAX: usize = 256;

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use crate::directory_time::{stands_for, unshown};
+use pickbox_types::directory_time::{stands_for, unshown};
+use pickbox_types::time::Time;
+
 use crate::placed::LocalId;
-use crate::time::Time;
 
 /// How long after a change a directory's time is set, or sent without another change. A burst costs one call.
 const DELAY_MS: u64 = 1_000;

@@ -2,23 +2,25 @@
 //!
 //! Placing a file changes the time of its directory, so that time cannot be compared like other attributes, and rows do
 //! not have it. Instead, a node sends the time of a directory after a user changed it, and sets the log's time again
-//! after its own writes. [`super::directory_notes`] tells the two apart, and [`crate::directory_time`] keeps a time from
+//! after its own writes. [`super::directory_notes`] tells the two apart, and [`pickbox_types::directory_time`] keeps a time from
 //! being shown twice.
 
+use pickbox_fs::{Dir, FolderError, Found};
+use pickbox_types::directory_time::{presumably_shown, stands_for};
+use pickbox_types::level::Level;
+use pickbox_types::name::Name;
+use pickbox_types::observation::Hint;
+use pickbox_types::record::{Body, FileId, Record};
+use pickbox_types::stat::{Kind, Stat};
+use pickbox_types::time::Time;
+
 use super::directory_notes::{COARSE_SECS, Edit, Write};
-use crate::agreed::level::Level;
-use crate::directory_time::{presumably_shown, stands_for};
 use crate::engine::clients::explain::PendingItem;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Found, Kind, Stat};
-use crate::name::Name;
-use crate::observation::Hint;
 use crate::placed::{LocalId, Placed};
-use crate::record::{Body, FileId, Record};
-use crate::time::Time;
 
 /// Directories whose time is set in one pass, unless a client waits.
 const SET_PER_PASS_MAX: usize = 512;

@@ -8,7 +8,10 @@
 //! (see [`super::stamp`]) needs no flag. Both are adopted as a former folder of this node: the rows of placed are
 //! dropped, versions that the cluster knows are brought up to date, and missing files are placed again, never deleted.
 
-use pickbox_raft::core::ids::{ClusterId, NodeId};
+use pickbox_fs::Folder;
+use pickbox_raft_core::ids::{ClusterId, NodeId};
+use pickbox_types::stat::Stat;
+use pickbox_types::time::Time;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::disk::stamp;
@@ -17,10 +20,8 @@ use crate::engine::fatal::{Fatal, FolderMismatch};
 use crate::engine::lifecycle::adoption::{self, Claim, ExistingFilesPolicy};
 use crate::engine::lifecycle::engine_tables::{meta_of, set_meta_of};
 use crate::engine::outbound::wall_clock::wall_time;
-use crate::folder::{Folder, Stat};
 use crate::index::Index;
 use crate::placed::{LocalId, Tables};
-use crate::time::Time;
 
 /// The row of the engine's table that holds the identity of the root.
 const ROOT_ROW: &str = "root";

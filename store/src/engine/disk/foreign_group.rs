@@ -4,10 +4,12 @@
 //! directory. Any other group is *foreign*: its rights would go to different people. So a foreign group counts as
 //! having no more rights than everybody.
 
-use crate::access_list::RIGHTS;
+use pickbox_fs::{AccountUnknown, Dir, with_group};
+use pickbox_types::access_list::RIGHTS;
+use pickbox_types::owner::{AccountKind, Owner, OwnerRule};
+use pickbox_types::stat::Stat;
+
 use crate::engine::state::Engine;
-use crate::folder::{AccountUnknown, Dir, Stat, with_group};
-use crate::owner::{AccountKind, Owner, OwnerRule};
 use crate::placed::Seen;
 
 /// A directory with this bit passes its group on to new entries (inode(7)).

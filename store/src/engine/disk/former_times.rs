@@ -8,9 +8,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::folder::{Kind, Stat};
+use pickbox_types::stat::{Kind, Stat};
+use pickbox_types::time::Time;
+
 use crate::placed::LocalId;
-use crate::time::Time;
 
 /// Removals with less than this between them belong together.
 const PAUSE_MS: u64 = 60_000;

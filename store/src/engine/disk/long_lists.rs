@@ -3,15 +3,16 @@
 //! The log gets a placeholder for them ([`Xattrs::with_lists`]), which makes the file private on the other hosts. The
 //! host that has the lists keeps them over all new versions, and raises an alarm until they are shortened.
 //!
-//! [`Xattrs::with_lists`]: crate::xattr::Xattrs::with_lists
+//! [`Xattrs::with_lists`]: pickbox_types::xattr::Xattrs::with_lists
+
+use pickbox_fs::{Dir, FolderError, Properties, with_group};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::{Body, Record};
+use pickbox_types::xattr::XATTR_BYTES_MAX;
 
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Properties, with_group};
-use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed, Seen};
-use crate::record::{Body, Record};
-use crate::xattr::XATTR_BYTES_MAX;
 
 /// Files that STATUS names.
 const NAMED_MAX: usize = 8;

@@ -2,11 +2,12 @@
 //!
 //! An unknown answer keeps the work pending, and never lets anything be sent, removed or vouched for.
 
-use crate::content_id::ContentId;
+use pickbox_fs::{Found, ListedEntry};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::Name;
+
 use crate::engine::inbound::staged::whole_name;
 use crate::engine::state::Engine;
-use crate::folder::{Found, ListedEntry};
-use crate::name::Name;
 use crate::placed::{LocalId, Placed};
 
 impl Engine {

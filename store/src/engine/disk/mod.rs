@@ -31,6 +31,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use foldhash::HashMap;
+use pickbox_fs::{Dir, Folder};
+use pickbox_types::level::Level;
 
 use self::access_list_scan::AccessListScan;
 use self::account_waits::UnnamedRows;
@@ -40,10 +42,8 @@ use self::former_times::FormerTimes;
 use self::owners::Owners;
 use self::space::Space;
 use self::state_dir::StateDir;
-use crate::agreed::level::Level;
 use crate::contents::history::HistoryStore;
 use crate::engine::fatal::Fatal;
-use crate::folder::{Dir, Folder};
 use crate::index::Index;
 use crate::placed::LocalId;
 

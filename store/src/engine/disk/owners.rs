@@ -21,14 +21,16 @@ mod verdicts;
 
 use std::collections::BTreeMap;
 
+use pickbox_fs::Accounts;
+use pickbox_types::owner::{AccountKind, Ids, MissingAccount, Owner, OwnerRule};
+use pickbox_types::record::Body;
+use pickbox_types::stat::Stat;
+
 use self::backlog::Backlog;
 use self::census::Census;
 use self::stand_ins::StandIns;
 use self::verdicts::Verdicts;
-use crate::folder::{Accounts, Stat};
-use crate::owner::{AccountKind, Ids, MissingAccount, Owner, OwnerRule};
 use crate::placed::Seen;
-use crate::record::Body;
 
 /// The rule about owners, and the accounts of this host.
 #[derive(Debug)]

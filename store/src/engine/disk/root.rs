@@ -1,8 +1,9 @@
 //! What happens when the folder is gone.
 
+use pickbox_fs::Whereabouts;
+
 use crate::engine::disk::folder_identity::Standing;
 use crate::engine::state::Engine;
-use crate::folder::Whereabouts;
 
 impl Engine {
     /// The folder was removed, moved away, unmounted or mounted over while the daemon runs. Its missing files were not

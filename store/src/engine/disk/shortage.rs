@@ -1,10 +1,11 @@
 //! The engine pauses while the disk is full; the limits are in [`crate::engine::disk::space`].
 
+use pickbox_types::node_status::DiskSpace;
+use pickbox_types::requests::Answer;
+
 use crate::engine::disk::space::Room;
-use crate::engine::ports::Answer;
 use crate::engine::state::Engine;
 use crate::folder;
-use crate::node_status::DiskSpace;
 
 /// The most bytes of small contents from other hosts that a node on its reserve keeps in memory.
 const RESERVE_INCOMING_BYTES: usize = 64 << 20;

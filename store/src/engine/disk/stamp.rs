@@ -7,16 +7,17 @@
 //! A tool that restores a backup into the folder may bring an old stamp too, or delete the present one. That is an
 //! admin's change of the same folder. It differs from a snapshot in what no tool can set: inodes and change times.
 
+use pickbox_fs::{Dir, FolderError};
+use pickbox_types::name::Name;
+use pickbox_types::stat::Stat;
+use pickbox_types::time::Time;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::disk::state_dir::{StateDir, files_called};
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::engine_tables::meta_of;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Stat};
 use crate::index::Index;
-use crate::name::Name;
-use crate::time::Time;
 
 /// The row of the engine's table with the last [`StampNote`].
 const STAMP_ROW: &str = "stamp";
@@ -126,10 +127,10 @@ impl Engine {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_fs::simulated::FileSystem;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::folder::simulated::FileSystem;
 
     fn work(disk: &FileSystem) -> Dir {
         disk.folder("work").unwrap().root().reopen().unwrap()

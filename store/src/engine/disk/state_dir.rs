@@ -9,16 +9,17 @@
 
 use std::path::{Path, PathBuf};
 
+use pickbox_fs::{Dir, Folder, FolderError, Properties};
+use pickbox_types::ignored::OWN;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::stat::Kind;
 use rustix::io::Errno;
 
 use crate::contents::PIECE_BYTES;
 use crate::contents::history::HistoryStore;
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::lost::INDEX;
-use crate::folder::{Dir, Folder, FolderError, Kind, Properties};
-use crate::ignored::OWN;
 use crate::index::Index;
-use crate::name::{Name, RelPath};
 
 /// The directories that must be on the file system of the folder.
 const NEAR: [&str; 3] = ["staging", "quarantine", HISTORY];
@@ -327,8 +328,9 @@ fn or_absent(done: Result<(), FolderError>) -> Result<(), FolderError> {
 mod tests {
     use std::fs;
 
+    use pickbox_types::content_id::ContentId;
+
     use super::*;
-    use crate::content_id::ContentId;
     use crate::contents::history::{HistoryObject, HistoryStore, Stored};
 
     #[test]

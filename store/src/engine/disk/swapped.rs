@@ -3,8 +3,10 @@
 //! A rename works by name. If a user exchanges two files at that moment, it takes the wrong one, and the watcher has
 //! not reported the exchange yet.
 
-use crate::folder::{Dir, FolderError, Found, Kind};
-use crate::name::Name;
+use pickbox_fs::{Dir, FolderError, Found};
+use pickbox_types::name::Name;
+use pickbox_types::stat::Kind;
+
 use crate::placed::Placed;
 
 /// The file that a rename moved.
@@ -49,11 +51,12 @@ pub(in crate::engine) fn verify_rename(
 mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
+    use pickbox_fs::simulated::FileSystem;
+    use pickbox_types::record::Body;
+    use pickbox_types::xattr::Xattrs;
+
     use super::*;
-    use crate::folder::simulated::FileSystem;
     use crate::placed::{LocalId, Seen};
-    use crate::record::Body;
-    use crate::xattr::Xattrs;
 
     /// Renames `folder/a`, a directory by its row, while a user puts a file there. `again` says whether the user
     /// creates another file as soon as the name is free.

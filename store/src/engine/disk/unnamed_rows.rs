@@ -3,10 +3,11 @@
 //! The row of such a file has a placeholder in place of the name ([`Seen::lacks_names`]), so the wait survives a
 //! restart. The row counts as unread: it is not sent, and nothing is placed over it.
 
+use pickbox_fs::AccountUnknown;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::LOOK_MS;
 use crate::engine::state::Engine;
-use crate::folder::AccountUnknown;
 use crate::placed::{LocalId, Placed, Seen};
 
 impl Engine {

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft::core::ids::Index as LogIndex;
-
+use pickbox_fs::{Dir, FolderError};
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::Body;
+use pickbox_types::stat::Kind;
 use rustix::io::Errno;
 
-use crate::content_id::ContentId;
 use crate::contents::ContentCommand;
 use crate::contents::file_hash::FileIds;
 use crate::engine::disk::state_dir::{DISCARDED, names_in};
@@ -14,10 +17,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::content_of_whole;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Kind};
-use crate::name::{Name, RelPath};
 use crate::placed::LocalId;
-use crate::record::Body;
 
 /// Files that are checked for whether the folder still has a forgotten version of them. With more, the node waits.
 const UNPLACED_MAX: usize = 1_024;

@@ -10,10 +10,9 @@ mod requests;
 use std::collections::BTreeSet;
 
 use crossbeam_channel::Receiver;
-use pickbox_raft::core::ids::Index as LogIndex;
-
-use crate::history_rows::HistoryKey;
-use crate::name::RelPath;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::history_rows::HistoryKey;
+use pickbox_types::name::RelPath;
 
 /// How far this node is.
 #[derive(Debug, Default)]

@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 
 use crossbeam_channel::{TryRecvError, bounded};
 use pickbox_raft::api::Command;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::history_rows::{HistoryFilter, HistoryKey};
+use pickbox_types::name::RelPath;
 
 use super::{LogErasure, Purge, PurgeStep};
-use crate::content_id::ContentId;
 use crate::contents::history::TrimError;
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
-use crate::history_rows::{HistoryFilter, HistoryKey};
-use crate::name::RelPath;
 
 /// The row of the engine's table with the last entry that is carried out.
 const DONE_ROW: &str = "forgotten";

@@ -1,16 +1,16 @@
 //! The request to forget a path, and what clients learn of forgotten versions.
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::forget::{ForgetMode, ForgetProgress, ForgetReport};
+use pickbox_types::level::Level;
+use pickbox_types::op::{Op, Outcome};
+use pickbox_types::requests::{Answer, Query, Request};
 
-use crate::agreed::level::Level;
-use crate::content_id::ContentId;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::api_write::ApiWrite;
-use crate::engine::ports::{Answer, Query, Request};
 use crate::engine::state::Engine;
-use crate::forget::{ForgetMode, ForgetProgress, ForgetReport};
 use crate::index::FORGET_FILES_MAX;
-use crate::op::{Op, Outcome};
 
 impl Engine {
     /// Reports what forgetting a path concerns, and proposes it unless this is a dry run.

@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use pickbox_raft::core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
+use pickbox_types::history_rows::{HistoryFilter, HistoryKey, HistoryRow};
+use pickbox_types::record::{FileId, Record};
+use pickbox_types::reftable;
+use pickbox_types::time::Time;
 
-use crate::history_rows::{HistoryFilter, HistoryKey, HistoryRow};
 use crate::index::{Index, IndexError};
-use crate::record::{FileId, Record};
-use crate::reftable;
-use crate::time::Time;
 
 /// Rows of the history that are read in one go.
 const ROWS_MAX: usize = 4_096;

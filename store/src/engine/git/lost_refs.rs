@@ -3,16 +3,16 @@
 //! The tables of the losing list stay in the repository, where git ignores them. They have the lost updates, so the
 //! report lasts until these are recovered or the tables are deleted.
 
-use pickbox_raft::terminal::shell_word;
+use pickbox_support::terminal::shell_word;
+use pickbox_types::alarm::Alarm;
+use pickbox_types::name::RelPath;
+use pickbox_types::problem_kind::ProblemKind;
+use pickbox_types::record::FileId;
+use pickbox_types::reftable::{self, Recovery};
 
 use super::reading::named;
-use crate::alarm::Alarm;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::name::RelPath;
-use crate::problem_kind::ProblemKind;
-use crate::record::FileId;
-use crate::reftable::{self, Recovery};
 
 /// Repositories in one report.
 const REPOSITORIES_MAX: usize = 8;

@@ -1,7 +1,8 @@
 //! Reads the files of a git repository.
 
+use pickbox_types::name::{Name, RelPath};
+
 use crate::engine::state::Engine;
-use crate::name::{Name, RelPath};
 
 /// The longest index, table or list of refs that is read; about 150,000 files.
 pub(super) const READ_BYTES_MAX: u64 = 16 * 1024 * 1024;

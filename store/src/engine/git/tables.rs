@@ -7,14 +7,15 @@
 //! git also deletes tables that the list does not name: at `git gc`, and when a running command finds another list.
 //! Those with the updates of a lost list come back too, until a user deletes them with `pickbox rm`.
 
+use pickbox_types::level::Level;
+use pickbox_types::reconcile::Base;
+use pickbox_types::record::Body;
+use pickbox_types::reftable;
+
 use super::reading::named;
-use crate::agreed::level::Level;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::placed::LocalId;
-use crate::reconcile::Base;
-use crate::record::Body;
-use crate::reftable;
 
 /// What becomes of a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

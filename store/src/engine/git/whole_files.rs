@@ -1,18 +1,20 @@
 //! Sends and places the index and the list of tables.
 
+use pickbox_fs::{Dir, Found};
+use pickbox_types::level::Level;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::op::{Incoming, Note};
+use pickbox_types::record::Body;
+use pickbox_types::stat::Stat;
+use pickbox_types::{git_index, reftable};
+
 use super::reading::{READ_BYTES_MAX, named};
-use crate::agreed::level::Level;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::WaitReason;
 use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::pending::reason::Blocker;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, Found, Stat};
-use crate::name::{Name, RelPath};
-use crate::op::{Incoming, Note};
 use crate::placed::LocalId;
-use crate::record::Body;
-use crate::{git_index, reftable};
 
 /// A lock that git has not written to for so long was left behind, or waits for a person.
 const LOCK_SECS_MAX: u64 = 8;

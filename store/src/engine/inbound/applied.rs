@@ -3,23 +3,23 @@
 use std::time::Duration;
 
 use pickbox_raft::api::Command;
-use pickbox_raft::clock;
-use pickbox_raft::core::ids::{Incarnation, NodeId, Serial};
-use pickbox_raft::core::log::{Content, Entry, Proposal};
+use pickbox_raft_core::ids::{Incarnation, NodeId, Serial};
+use pickbox_raft_core::log::{Content, Entry, Proposal};
+use pickbox_support::clock;
+use pickbox_types::op::{Change, OPS_MAX, Op, Outcome, Refusal};
+use pickbox_types::record::{Body, Record};
+use pickbox_types::requests::Answer;
 
 use crate::agreed::{Effects, Touched};
 use crate::engine::deliveries::{inflated_bytes, stored_bytes};
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::in_flight::{Flight, InFlight, payload_crc};
 use crate::engine::outbound::transfers::content_of;
-use crate::engine::ports::{Answer, Outgoing};
+use crate::engine::ports::Outgoing;
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
 use crate::index::{Applied, EntryResult};
-use crate::op::{Change, OPS_MAX, Refusal};
-use crate::op::{Op, Outcome};
 use crate::placed::journal::{ProposalNote, ProposedRow};
-use crate::record::{Body, Record};
 
 impl Engine {
     /// Applies committed entries, in order.

@@ -2,19 +2,21 @@
 
 use std::collections::BTreeMap;
 
+use pickbox_fs::{Dir, FolderError, Found, Properties, with_group};
+use pickbox_types::name::Name;
+use pickbox_types::owner::Ids;
+use pickbox_types::record::{Attributes, Record};
+use pickbox_types::stat::{Kind, Stat};
+use pickbox_types::time::Time;
+use pickbox_types::xattr::{Xattr, Xattrs};
+
 use crate::engine::disk::long_lists::with_long_lists;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason};
 use crate::engine::sightings::attributes::AttributesUnknown;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Found, Kind, Properties, Stat, with_group};
-use crate::name::Name;
-use crate::owner::Ids;
 use crate::placed::{LocalId, Placed, Seen};
-use crate::record::{Attributes, Record};
 use crate::state_file::{self, Survives};
-use crate::time::Time;
-use crate::xattr::{Xattr, Xattrs};
 
 /// Rows whose attributes may be partly set: their change time before that, and the attributes.
 pub(in crate::engine) type HalfSet = BTreeMap<LocalId, (Time, Attributes)>;

@@ -10,20 +10,22 @@
 //! | rename | edit | edited: the edit is older than the rename on its disk, or the file was open then |
 //! | edit | rename | renamed: the edit had not arrived on its disk |
 
+use pickbox_fs::lease::Lease;
+use pickbox_fs::{Dir, Found};
+use pickbox_types::level::Level;
+use pickbox_types::name::{DEPTH_MAX, Name, PATH_BYTES_MAX, RelPath};
+use pickbox_types::op::{Change, Location, Note, Op, Outcome, Parent};
+use pickbox_types::reconcile::{Base, Place};
+use pickbox_types::record::{Body, FileId, Record};
+use pickbox_types::stat::Kind;
+
 use crate::agreed::Touched;
 use crate::agreed::backups::makes_backup;
-use crate::agreed::level::Level;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::carried_edits::{CarriedEdits, Departure};
 use crate::engine::row_view::place_in_log;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, Found, Kind};
-use crate::lease::Lease;
-use crate::name::{DEPTH_MAX, Name, PATH_BYTES_MAX, RelPath};
-use crate::op::{Change, Location, Note, Op, Outcome, Parent};
 use crate::placed::{LocalId, Placed};
-use crate::reconcile::{Base, Place};
-use crate::record::{Body, FileId, Record};
 use crate::state_file::{self, Survives};
 
 /// The file in the state directory. Like the rows, it outlasts a kill.

@@ -2,13 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::{FileId, VersionVector};
+use pickbox_types::stat::Stat;
+use pickbox_types::time::Time;
 use serde::{Deserialize, Serialize};
-
-use crate::folder::Stat;
-use crate::name::RelPath;
-use crate::record::{FileId, VersionVector};
-use crate::time::Time;
 
 /// The most edits: those of two full log entries.
 const EDITS_MAX: usize = 8_192;

@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_raft::core::ids::NodeId;
-
-use crate::content_id::ContentId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::ContentId;
 
 /// A content counts as lost after this many searches in a row in which no member had it.
 const ROUNDS: u32 = 2;

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::Name;
+use pickbox_types::record::{FileId, Record};
+use pickbox_types::stat::Stat;
+
 use super::staged::Staged;
 use crate::background::Background;
-use crate::content_id::ContentId;
-use crate::folder::Stat;
-use crate::name::Name;
 use crate::placed::Placed;
-use crate::record::{FileId, Record};
 use crate::sqlite::placing::DatabaseWait;
 use crate::sqlite::writing::WrittenDatabase;
 

@@ -1,17 +1,17 @@
 //! Files in quarantine: their names there, and whether they are complete and free of writers.
 
-use pickbox_raft::core::ids::Incarnation;
+use pickbox_fs::lease::Lease;
+use pickbox_fs::{Dir, File, FolderError};
+use pickbox_raft_core::ids::Incarnation;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::name::{NAME_BYTES_MAX, Name};
+use pickbox_types::reconcile::Place;
+use pickbox_types::record::{Body, FileId};
+use pickbox_types::stat::Stat;
 
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::UNREADABLE;
 use crate::engine::inbound::staged::parse_file_id;
-use crate::folder::FolderError;
-use crate::folder::{Dir, File, Stat};
-use crate::lease::Lease;
-use crate::name::{NAME_BYTES_MAX, Name};
 use crate::placed::{LocalId, Placed};
-use crate::reconcile::Place;
-use crate::record::{Body, FileId};
 
 /// Whether a program may still write to a file that has left the folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

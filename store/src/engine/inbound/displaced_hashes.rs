@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::content_id::ContentId;
-use crate::folder::{File, Stat};
-use crate::hasher::ContentCheck;
+use pickbox_fs::File;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::hasher::ContentCheck;
+use pickbox_types::record::Body;
+use pickbox_types::stat::Stat;
+
 use crate::placed::LocalId;
-use crate::record::Body;
 
 /// Bytes that are hashed in one step, which takes a fraction of a second. Tests take several steps for less.
 const STEP_BYTES: u64 = if cfg!(test) { 256 * 1024 } else { 32 * 1024 * 1024 };

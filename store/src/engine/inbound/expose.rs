@@ -1,6 +1,12 @@
 //! Moves a new version from staging into the folder: to a free name, or in exchange for the old version.
 
-use crate::content_id::ContentId;
+use pickbox_fs::{Dir, FolderError, Found, Properties};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::Name;
+use pickbox_types::reconcile::{Agreed, Base, View};
+use pickbox_types::record::{FileId, Record};
+use pickbox_types::stat::{Kind, Stat};
+
 use crate::contents::ContentCommand;
 use crate::engine::databases::placing::DetachedDatabase;
 use crate::engine::disk::long_lists::with_long_lists;
@@ -11,11 +17,7 @@ use crate::engine::inbound::wait_reason::{Placing, WaitReason};
 use crate::engine::outbound::transfers::large_content;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Found, Kind, Properties, Stat};
-use crate::name::Name;
 use crate::placed::{LocalId, Placed, Seen};
-use crate::reconcile::{Agreed, Base, View};
-use crate::record::{FileId, Record};
 use crate::sqlite::held::HeldDatabase;
 use crate::sqlite::placing::{Cleared, DatabaseWait};
 

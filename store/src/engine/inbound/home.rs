@@ -3,15 +3,16 @@
 
 use std::collections::BTreeMap;
 
+use pickbox_types::level::Level;
+use pickbox_types::name::{DEPTH_MAX, Name, RelPath};
+use pickbox_types::record::{Attributes, Body, FileId};
+
 use crate::agreed::Touched;
-use crate::agreed::level::Level;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::displaced::{former_file, former_name};
 use crate::engine::state::Engine;
 use crate::index::last_place::{LastPlace, Trace};
-use crate::name::{DEPTH_MAX, Name, RelPath};
 use crate::placed::{LocalId, Placed};
-use crate::record::{Attributes, Body, FileId};
 
 /// The private directory, at the top of the folder, for files whose directory is not known any more.
 pub const LOST_AND_FOUND: &str = "pickbox-lost+found";

@@ -5,6 +5,9 @@
 
 use std::time::Duration;
 
+use pickbox_fs::Dir;
+use pickbox_types::name::Name;
+use pickbox_types::record::{FileId, Record};
 use pickbox_types::sqlite::state::Hindrance;
 
 use crate::background::Background;
@@ -14,10 +17,7 @@ use crate::engine::inbound::staged::Staged;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason, or_waits};
 use crate::engine::outbound::transfers::content_of;
 use crate::engine::state::Engine;
-use crate::folder::Dir;
-use crate::name::Name;
 use crate::placed::{LocalId, Placed};
-use crate::record::{FileId, Record};
 use crate::sqlite::files::{DatabaseStamp, is_empty};
 use crate::sqlite::placing::{Attempt, Cleared, DatabasePlacer, DatabaseWait, StagedVersion};
 use crate::sqlite::writing::{LockedDatabase, WrittenDatabase};

@@ -3,9 +3,10 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet};
 
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::record::FileId;
+
 use crate::engine::inbound::spool::Spool;
-use crate::record::FileId;
 
 /// Most bytes kept in memory.
 const INCOMING_BYTES_MAX: usize = 8 * 1024 * 1024;

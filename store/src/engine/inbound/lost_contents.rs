@@ -7,19 +7,19 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::op::Op;
+use pickbox_types::record::{FileId, Record};
+use pickbox_types::requests::{Freshness, Query, Request};
 
-use crate::content_id::ContentId;
 use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse};
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::outbound::api_write::ApiWrite;
 use crate::engine::outbound::transfers::content_of;
-use crate::engine::ports::{Freshness, Query, Request};
 use crate::engine::state::Engine;
-use crate::op::Op;
 use crate::placed::LocalId;
-use crate::record::{FileId, Record};
 
 /// Time between two searches, in which the members have to answer.
 const ASK_MS: u64 = 3_000;

@@ -48,6 +48,10 @@ pub(super) mod wait_reason;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pickbox_types::name::Name;
+use pickbox_types::reconcile::Base;
+use pickbox_types::stat::Stat;
+
 use self::carried_edits::CarriedEdits;
 use self::content_search::ContentSearch;
 use self::database_writes::DatabaseWrites;
@@ -61,10 +65,7 @@ use self::patch_writes::PatchWrites;
 use self::stuck::Stuck;
 use self::unplaced::Unplaced;
 use crate::engine::outbound::in_flight::Flight;
-use crate::folder::Stat;
-use crate::name::Name;
 use crate::placed::{LocalId, Seen};
-use crate::reconcile::Base;
 
 /// Files on their way from the log to the folder.
 #[derive(Debug, Default)]

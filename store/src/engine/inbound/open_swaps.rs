@@ -2,7 +2,8 @@
 
 use std::collections::VecDeque;
 
-use crate::name::Name;
+use pickbox_types::name::Name;
+
 use crate::placed::LocalId;
 
 /// The most vacated names that are remembered.

@@ -6,12 +6,13 @@
 
 use std::collections::BTreeMap;
 
+use pickbox_types::record::{Attributes, Body, FileId};
+use pickbox_types::stat::Kind;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::row_view::place_in_log;
 use crate::engine::state::Engine;
-use crate::folder::Kind;
 use crate::placed::{LocalId, Seen};
-use crate::record::{Attributes, Body, FileId};
 
 impl Engine {
     /// Places the earlier changes of files in a directory that the log has moved. Returns whether a deleted file is

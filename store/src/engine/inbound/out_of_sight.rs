@@ -5,16 +5,17 @@
 //! itself. New entries and contents need the watcher: for those the directory goes on waiting in the folder, under a
 //! temporary name beside its own. Its base has that name too: no rename is proposed.
 
+use pickbox_fs::Found;
+use pickbox_types::name::Name;
+use pickbox_types::record::{Body, FileId, Record};
+
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::inbound::staged::parse_file_id;
 use crate::engine::inbound::wait_reason::or_waits;
 use crate::engine::sightings::LOOK_MS;
 use crate::engine::state::Engine;
-use crate::folder::Found;
-use crate::name::Name;
 use crate::placed::{LocalId, Placed};
-use crate::record::{Body, FileId, Record};
 
 const TEMPORARY_PREFIX: &str = ".pickbox-aside-";
 

@@ -3,7 +3,12 @@
 //! The log may take a change as it is, merge it, make a conflict copy of it, or put it into history. The row then
 //! stands for the file that came of it, and is compared again.
 
-use pickbox_raft::core::ids::{Index, LogPosition};
+use pickbox_raft_core::ids::{Index, LogPosition};
+use pickbox_types::files::{FileAnswer, FileRefusal};
+use pickbox_types::op::{Outcome, Refusal};
+use pickbox_types::reconcile::{Base, Place, View};
+use pickbox_types::record::{FileId, Record};
+use pickbox_types::requests::Answer;
 
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::landed_rows::LandedRows;
@@ -11,16 +16,11 @@ use crate::engine::inbound::wait_reason::or_waits;
 use crate::engine::outbound::api_write::Sent;
 use crate::engine::outbound::in_flight::Flight;
 use crate::engine::pending::Headway;
-use crate::engine::ports::Answer;
 use crate::engine::row_view::place_in_log;
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
-use crate::files::{FileAnswer, FileRefusal};
-use crate::op::{Outcome, Refusal};
 use crate::placed::journal::{DiskFacts, OperationKind, ProposedRow};
 use crate::placed::{LocalId, Placed};
-use crate::reconcile::{Base, Place, View};
-use crate::record::{FileId, Record};
 
 impl Engine {
     /// Links the rows of the change in flight to its outcomes, and answers the clients that wait for it.

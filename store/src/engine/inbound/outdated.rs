@@ -7,11 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::record::FileId;
 
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::record::FileId;
 
 /// Files that are checked again in one pass, apart from those that wait longest.
 const REVIEWED_MAX: usize = 16;

@@ -9,22 +9,22 @@
 
 use std::collections::BTreeSet;
 
+use pickbox_fs::Found;
 use pickbox_raft::api::Command;
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::history_rows::{HistoryFilter, HistoryRow, Reason};
+use pickbox_types::op::Outcome;
+use pickbox_types::past::FileState;
+use pickbox_types::reconcile::{Base, View, merged_attributes};
+use pickbox_types::record::{Attributes, Body, FileId, VersionVector};
 
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::VERSIONS_MAX;
 use crate::engine::outbound::in_flight::Flight;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
-use crate::folder::Found;
-use crate::history_rows::{HistoryFilter, HistoryRow, Reason};
-use crate::op::Outcome;
-use crate::past::FileState;
 use crate::placed::journal::{DiskFacts, OperationKind, ProposalNote, ProposedRow};
 use crate::placed::{LocalId, Placed};
-use crate::reconcile::{Base, View, merged_attributes};
-use crate::record::{Attributes, Body, FileId, VersionVector};
 
 /// One operation that is looked for.
 #[derive(Debug)]

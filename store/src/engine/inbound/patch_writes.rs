@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pickbox_fs::{Dir, File};
+use pickbox_types::name::Name;
+use pickbox_types::record::{FileId, Record};
+use pickbox_types::stat::Stat;
+
 use crate::background::Background;
 use crate::contents::live_file::{LiveFile, copy};
-use crate::folder::{Dir, File, Stat};
-use crate::name::Name;
 use crate::patches::{Hold, PatchError, PatchStore, Scratch};
 use crate::placed::{LocalId, Placed};
-use crate::record::{FileId, Record};
 use crate::securing::Reading;
 
 /// A version that is being written into the file of a row.

@@ -9,11 +9,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use pickbox_fs::{Dir, FolderError};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::record::{Attributes, Body, FileId, Record};
+use pickbox_types::stat::Stat;
 use rustix::io::Errno;
 
 use super::patch_writes::{Built, InPlace, Start, build, open_quietly, write_in_place};
 use crate::background::{Background, DeferredJobs};
-use crate::content_id::ContentId;
 use crate::contents::live_file::LiveFile;
 use crate::contents::staging::LEFT_BYTES;
 use crate::contents::{ContentCommand, FetchForm};
@@ -24,10 +27,8 @@ use crate::engine::inbound::wait_reason::{Placing, WaitReason, or_waits};
 use crate::engine::outbound::transfers::large_content;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Stat};
 use crate::patches::{Hold, PatchError};
 use crate::placed::{LocalId, Placed, Seen};
-use crate::record::{Attributes, Body, FileId, Record};
 
 /// How long a version waits for a file to be closed, since a copy costs much more. The watcher opens files too.
 const CLOSE_WAIT_MS: u64 = 500;

@@ -8,7 +8,13 @@
 //! One thread places files, in log order. A file that has to wait (its content is on its way, its path is blocked, an
 //! edit of this disk is undecided) is overtaken by the rest.
 
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_fs::{Dir, FolderError, Found};
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::reconcile::{Decision, Part, Parts, View, reconcile};
+use pickbox_types::record::{Body, FileId, Record};
+use pickbox_types::stat::Kind;
+
 use crate::engine::clients::explain::PendingItem;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
@@ -17,11 +23,7 @@ use crate::engine::inbound::wait_reason::{NotPlaced, Placing, WaitReason, or_wai
 use crate::engine::outbound::transfers::content_of;
 use crate::engine::row_view::{Actual, place_in_log};
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Found, Kind};
-use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed, RowState, Seen};
-use crate::reconcile::{Decision, Part, Parts, View, reconcile};
-use crate::record::{Body, FileId, Record};
 use crate::sqlite::placing::DatabaseWait;
 
 /// Files placed before the engine looks at its other inputs again.

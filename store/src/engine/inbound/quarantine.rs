@@ -8,7 +8,13 @@
 //!   where it was. Only its content matters: the expected version goes to history as soon as no program can write to it
 //!   any more. Anything else is an edit, and is proposed on the base that it was made from (traps T10 to T12).
 
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_fs::{Dir, FolderError, Found};
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::name::Name;
+use pickbox_types::reconcile::Base;
+use pickbox_types::record::Body;
+use pickbox_types::stat::{Kind, Stat};
+
 use crate::contents::UNREADABLE;
 use crate::contents::file_hash::hash_file;
 use crate::contents::history::{Displaced, OpenEntry, Stored};
@@ -24,11 +30,7 @@ use crate::engine::mounts::saves::content_before_save;
 use crate::engine::pending::reason::Quarantined;
 use crate::engine::sightings::attributes::AttributesUnknown;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Found, Kind, Stat};
-use crate::name::Name;
 use crate::placed::{LocalId, Placed, RowState, Seen};
-use crate::reconcile::Base;
-use crate::record::Body;
 
 /// How long a displaced file is kept where the file system cannot tell whether a program writes to it.
 const UNKNOWN_WRITER_MS: u64 = 60_000;

@@ -1,5 +1,11 @@
 //! Moves files of this disk to where the log has them, and frees names that other files need.
 
+use pickbox_fs::{Dir, FolderError, Found};
+use pickbox_types::name::Name;
+use pickbox_types::reconcile::{Agreed, Base};
+use pickbox_types::record::{Body, FileId, Record};
+use pickbox_types::stat::Kind;
+use pickbox_types::time::Time;
 use rustix::io::Errno;
 
 use crate::engine::disk::swapped::{Moved, verify_rename};
@@ -8,12 +14,7 @@ use crate::engine::inbound::displaced::evicted;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason, or_waits};
 use crate::engine::row_view::place_in_log;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Found, Kind};
-use crate::name::Name;
 use crate::placed::{LocalId, Placed, RowState, Seen};
-use crate::reconcile::{Agreed, Base};
-use crate::record::{Body, FileId, Record};
-use crate::time::Time;
 
 /// The most rows below a deleted directory that are searched for those that move out of it.
 const CYCLE_ROWS_MAX: usize = 65_536;

@@ -2,11 +2,18 @@
 
 use std::sync::Arc;
 
+use pickbox_fs::{Dir, FolderError, Properties};
+use pickbox_types::level::Level;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::observation::{self, Observation};
+use pickbox_types::op::Note;
+use pickbox_types::owner::OwnerRule;
+use pickbox_types::reconcile::Base;
+use pickbox_types::stat::Kind;
 use rustix::io::Errno;
 
 use crate::agreed::conflict::CONFLICT_TRIES_MAX;
 use crate::agreed::conflict_name::CopyNames;
-use crate::agreed::level::Level;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::inbound::displaced::{former_file, former_name};
@@ -15,13 +22,7 @@ use crate::engine::inbound::wait_reason::{Placing, WaitReason, or_waits};
 use crate::engine::mounts::saves::content_before_save;
 use crate::engine::pending::reason::Quarantined;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Kind, Properties};
-use crate::name::{Name, RelPath};
-use crate::observation::{self, Observation};
-use crate::op::Note;
-use crate::owner::OwnerRule;
 use crate::placed::{LocalId, Placed};
-use crate::reconcile::Base;
 
 /// The permissions that the daemon needs on a directory to fill it, unless it is root.
 const OWNER_RIGHTS: u16 = 0o700;

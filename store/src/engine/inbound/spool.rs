@@ -7,12 +7,11 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, Weak};
 
+use pickbox_fs::{Dir, File, FolderError};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::Name;
+use pickbox_types::record::FileId;
 use twox_hash::XxHash3_64;
-
-use crate::content_id::ContentId;
-use crate::folder::{Dir, File, FolderError};
-use crate::name::Name;
-use crate::record::FileId;
 
 /// The name of a segment in the state directory, for the moment in which it has one.
 const SEGMENT: &str = "spool.tmp";
@@ -99,9 +98,10 @@ fn unnamed(dir: &Dir) -> Result<File, FolderError> {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_fs::Folder;
+    use pickbox_types::name::RelPath;
+
     use super::*;
-    use crate::folder::Folder;
-    use crate::name::RelPath;
 
     #[test]
     fn contents_come_back_whole_or_not_at_all() {

@@ -1,9 +1,14 @@
 //! Makes new versions in staging, beside the folder, and keeps small contents until then.
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_fs::{Dir, FolderError, NewFile, Properties};
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::{Body, FileId, Record};
+use pickbox_types::stat::{Kind, Stat};
+use pickbox_types::xattr::Xattrs;
 use rustix::io::Errno;
 
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::{ContentCommand, FetchForm};
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
@@ -11,10 +16,6 @@ use crate::engine::inbound::staged::{Staged, staged_file_name, whole_name};
 use crate::engine::inbound::wait_reason::WaitReason;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Kind, NewFile, Properties, Stat};
-use crate::name::{Name, RelPath};
-use crate::record::{Body, FileId, Record};
-use crate::xattr::Xattrs;
 
 /// The right of a directory's owner to write to it. A daemon that is not root needs it to rename the directory,
 /// because `..` in it changes.
@@ -467,8 +468,9 @@ pub(in crate::engine) fn return_whole(
 
 #[cfg(test)]
 mod tests {
+    use pickbox_fs::simulated::FileSystem;
+
     use super::*;
-    use crate::folder::simulated::FileSystem;
 
     /// P9: many equal files come at once, and the content worker writes their content again while one of them is
     /// taken. The file that is placed has its mode.

@@ -1,12 +1,13 @@
 //! Files in staging, the directory beside the folder where new versions are made, and their names there.
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_fs::Dir;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::Name;
+use pickbox_types::record::{FileId, Record};
+use pickbox_types::stat::Stat;
 
-use crate::content_id::ContentId;
-use crate::folder::{Dir, Stat};
-use crate::name::Name;
 use crate::placed::Placed;
-use crate::record::{FileId, Record};
 
 /// A file, symlink or directory in staging, about to be moved into the folder.
 #[derive(Debug)]

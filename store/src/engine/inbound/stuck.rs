@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
 use foldhash::HashMap;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::FileId;
 
-use crate::content_id::ContentId;
 use crate::engine::inbound::wait_reason::WaitReason;
-use crate::name::RelPath;
-use crate::record::FileId;
 
 /// Files that could not be placed, each with the reason.
 #[derive(Debug, Default)]
@@ -251,9 +251,10 @@ fn next_of(all: &BTreeSet<FileId>, last: &mut Option<FileId>, limit: usize) -> V
 
 #[cfg(test)]
 mod tests {
+    use pickbox_fs::FolderError;
+    use pickbox_types::name::RelPath;
+
     use super::*;
-    use crate::folder::FolderError;
-    use crate::name::RelPath;
 
     fn file(ordinal: u32) -> FileId {
         FileId { ordinal, ..FileId::ROOT }

@@ -5,17 +5,19 @@
 
 use std::sync::Arc;
 
-use crate::agreed::level::Level;
+use pickbox_fs::{Dir, Found};
+use pickbox_types::level::Level;
+use pickbox_types::name::Name;
+use pickbox_types::record::{Body, FileId, Record};
+use pickbox_types::stat::Kind;
+
 use crate::agreed::swaps::MERGED_ENTRIES_MAX;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason};
 use crate::engine::pending::reason::Wait;
 use crate::engine::row_view::place_in_log;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, Found, Kind};
-use crate::name::Name;
 use crate::placed::{LocalId, Placed, RowState, Seen};
-use crate::record::{Body, FileId, Record};
 
 /// How long a name from which a directory was renamed on this host stays free for its successor.
 pub(in crate::engine) const VACANT_MS: u64 = 2_000;

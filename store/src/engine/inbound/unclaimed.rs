@@ -4,14 +4,16 @@
 //! end first: by a late report about the former file, by a kill, or because the disk refused a step. Such a file gets
 //! a row without a base. The sweep of quarantine returns it to the folder, unless the log knows its content.
 
+use pickbox_fs::Found;
+use pickbox_types::name::Name;
+use pickbox_types::record::Body;
+use pickbox_types::stat::Kind;
+
 use crate::contents::file_hash::FileIds;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::displaced::{Writers, writers};
 use crate::engine::state::Engine;
-use crate::folder::{Found, Kind};
-use crate::name::Name;
 use crate::placed::{LocalId, Placed};
-use crate::record::Body;
 
 impl Engine {
     /// Notes a name in quarantine if its row ceases to stand for a file there. Usually the file has left.

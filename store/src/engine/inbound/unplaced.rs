@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use foldhash::HashMap;
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::record::FileId;
 
 use crate::engine::pending::repeats::Repeats;
 use crate::engine::queue::OrderedSet;
-use crate::record::FileId;
 
 /// Files in the order in which they are placed. A file that is being tried, or could not be placed, is not in the queue
 /// but still waits, until [`Unplaced::done`].

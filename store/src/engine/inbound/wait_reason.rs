@@ -1,12 +1,13 @@
 //! Why a file of the log cannot be placed in the folder yet.
 
-use crate::content_id::ContentId;
+use pickbox_fs::{AccountUnknown, FolderError};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::Name;
+use pickbox_types::record::FileId;
+
 use crate::engine::fatal::Fatal;
-use crate::folder::{AccountUnknown, FolderError};
 use crate::index::IndexError;
-use crate::name::Name;
 use crate::placed::LocalId;
-use crate::record::FileId;
 use crate::sqlite::placing::DatabaseWait;
 
 /// What a file waits for.

@@ -1,16 +1,17 @@
 //! Keeps the bytes that an entry brings, and notes those that it displaces.
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::history_rows::HistoryRow;
+use pickbox_types::name::Name;
+use pickbox_types::op::{Change, Incoming, Op, Outcome};
+use pickbox_types::record::Body;
+
 use crate::agreed::Touched;
-use crate::content_id::ContentId;
 use crate::contents::live_file::copy;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::whole_name;
 use crate::engine::outbound::transfers::content_of;
 use crate::engine::state::Engine;
-use crate::history_rows::HistoryRow;
-use crate::name::Name;
-use crate::op::{Change, Incoming, Op, Outcome};
-use crate::record::Body;
 
 /// Displaced contents that may wait to be looked for. Beyond that, all pins are.
 const UNCHECKED_MAX: usize = 65_536;

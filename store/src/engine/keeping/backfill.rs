@@ -7,23 +7,23 @@
 //! A small file that came with a state, or before there were packs, has no second copy, which a snapshot needs if the
 //! file is overwritten on all hosts. It is packed from the folder.
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::alarm::Alarm;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::history_rows::{HistoryKey, HistoryRow};
+use pickbox_types::op::Change;
+use pickbox_types::problem_kind::ProblemKind;
+use pickbox_types::reconcile::Base;
+use pickbox_types::record::{Body, FileId, Record};
 
 use super::wanted::{Lack, WantedContent, WantedContents};
 use crate::agreed::Touched;
-use crate::alarm::Alarm;
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::FetchFailure;
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::engine_tables::set_meta_of;
 use crate::engine::ports::FolderCondition;
 use crate::engine::state::Engine;
-use crate::history_rows::{HistoryKey, HistoryRow};
 use crate::index::Index;
-use crate::op::Change;
-use crate::problem_kind::ProblemKind;
-use crate::reconcile::Base;
-use crate::record::{Body, FileId, Record};
 
 /// The row of the engine's table that exists until the old versions are fetched, with [`Backfill::missed_after`].
 const VERSIONS_ROW: &str = "lacks_versions";

@@ -4,13 +4,13 @@
 //! asks, and covers only the new rows, unless the history has removed something. The files of a service with cuts do not
 //! count: most of their versions are not meant to be kept.
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::history_rows::{HistoryKey, HistoryRow};
+use pickbox_types::history_status::Horizon;
+use pickbox_types::record::Body;
 
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::history_rows::{HistoryKey, HistoryRow};
-use crate::history_status::Horizon;
-use crate::record::Body;
 
 /// Rows in one step of the search, some 10 us each.
 const ROWS_PER_STEP: usize = 1_024;

@@ -14,16 +14,16 @@ mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::history_rows::HistoryKey;
+use pickbox_types::history_status::Horizon;
+use pickbox_types::past::PinnedContent;
+use pickbox_types::record::FileId;
 
 use self::backfill::Backfill;
 use self::wanted::WantedContents;
-use crate::content_id::ContentId;
 use crate::contents::history::SyncRequest;
-use crate::history_rows::HistoryKey;
-use crate::history_status::Horizon;
-use crate::past::PinnedContent;
-use crate::record::FileId;
 
 /// The state of this part.
 #[derive(Debug, Default)]

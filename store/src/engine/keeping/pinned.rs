@@ -4,21 +4,21 @@
 //! file, or if the node never had it. Then it is fetched like any content. The copies of `snapshot create --copy` are
 //! fetched too: the content worker finds them in the folder, and shares their blocks where it can.
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::history_rows::Reason;
+use pickbox_types::record::Body;
+use pickbox_types::snapshots::SnapshotKind;
 
 use super::AuditStep;
 use super::wanted::{Lack, WantedContent};
-use crate::content_id::ContentId;
 use crate::contents::{ContentCommand, FetchFailure};
 use crate::engine::clock::TICK_MS;
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
-use crate::history_rows::Reason;
 use crate::index::Claims;
 use crate::locate::Catalog;
-use crate::record::Body;
-use crate::snapshots::SnapshotKind;
 
 /// Contents that each kind of work looks for in one tick, some 20 us each.
 const PER_TICK: usize = 512;

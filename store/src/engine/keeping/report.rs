@@ -1,12 +1,13 @@
 //! The status of the history, and its alarms.
 
-use crate::alarm::Alarm;
+use pickbox_types::alarm::Alarm;
+use pickbox_types::history_status::{HistoryStatus, Horizon, SnapshotGap};
+use pickbox_types::node_status::DiskSpace;
+use pickbox_types::problem_kind::ProblemKind;
+use pickbox_types::snapshots::{NamedSnapshot, SnapshotKind};
+
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::history_status::{HistoryStatus, Horizon, SnapshotGap};
-use crate::node_status::DiskSpace;
-use crate::problem_kind::ProblemKind;
-use crate::snapshots::{NamedSnapshot, SnapshotKind};
 
 /// Snapshots fill a disk when less than this part of it can still be pinned,
 const LEFT_DIVISOR: u64 = 20;

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::history_status::SnapshotGap;
 
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::FetchFailure;
-use crate::history_status::SnapshotGap;
 
 /// Small contents that are fetched at a time. A large one counts as many: files of the folder must not wait behind them.
 const FETCHING_MAX: usize = 256;

@@ -22,9 +22,10 @@ use self::timeline::Timeline;
 use self::unsent::VersionRead;
 use self::verdict::LagVerdict;
 pub(super) use self::view::{Carrier, LagView, Moment, Service};
-use crate::name::RelPath;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::FileId;
+
 use crate::placed::LocalId;
-use crate::record::FileId;
 
 /// The measurements of all services.
 #[derive(Debug, Default)]

@@ -1,10 +1,10 @@
 //! This node's report about the data of each service.
 
+use pickbox_types::name::RelPath;
 use pickbox_types::service_lag::{LONG_LAG_MS, PROMISED_LAG_MS, ServiceProgress, WriterProgress};
 
 use super::verdict::LagVerdict;
 use super::{LagView, Lags, ServiceLag};
-use crate::name::RelPath;
 
 /// The most ages of commits that a writer reports for all its services.
 const AGES_MAX: usize = 2_048;

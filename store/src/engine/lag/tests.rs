@@ -1,14 +1,14 @@
 //! Tests of the measurements, without an engine.
 
+use pickbox_raft_core::ids::Index;
+use pickbox_types::cuts::CutStatus;
 use pickbox_types::service_lag::ServiceProgress;
 use proptest::prelude::*;
 
 use super::*;
 use crate::agreed::Touched;
 use crate::agreed::world::rel;
-use crate::cuts::CutStatus;
 use crate::engine::fatal::Fatal;
-use crate::files::Index;
 
 const ROW: LocalId = LocalId::new(20);
 

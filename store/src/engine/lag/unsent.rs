@@ -3,10 +3,11 @@
 //! A row keeps the time of its first change, however often it changes again. When a version of it is committed, only the
 //! changes after the reading of that version are left.
 
+use pickbox_types::name::RelPath;
+
 use super::{Carrier, LagView, Lags, Moment};
 use crate::contents::Ticket;
 use crate::engine::fatal::Fatal;
-use crate::name::RelPath;
 use crate::placed::LocalId;
 
 /// The version of a row that is on its way to the log.

@@ -1,13 +1,13 @@
 //! All that the measurements know of the rest of the host.
 
+use pickbox_types::cuts::CutStatus;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::FileId;
 use pickbox_types::service_lag::ServiceProgress;
 
 use crate::contents::Ticket;
-use crate::cuts::CutStatus;
 use crate::engine::fatal::Fatal;
-use crate::name::RelPath;
 use crate::placed::LocalId;
-use crate::record::FileId;
 
 /// The last entry that was applied, and the time in milliseconds of this run.
 #[derive(Clone, Copy, Debug, Default)]

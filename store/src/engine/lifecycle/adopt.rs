@@ -8,17 +8,18 @@
 //!
 //! A large file that may be a known version is read on this node before it is offered to others.
 
+use pickbox_types::history_rows::{HistoryFilter, HistoryRow};
+use pickbox_types::name::RelPath;
+use pickbox_types::reconcile::{Base, Place, View};
+use pickbox_types::record::{Body, FileId};
+use pickbox_types::stat::Stat;
+
 use crate::contents::{Quorum, Reading, Ticket};
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::{Adoption, VERSIONS_MAX, deleted_id};
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
-use crate::folder::Stat;
-use crate::history_rows::{HistoryFilter, HistoryRow};
-use crate::name::RelPath;
 use crate::placed::{LocalId, Placed, Seen};
-use crate::reconcile::{Base, Place, View};
-use crate::record::{Body, FileId};
 
 impl Engine {
     /// Whether all existing files of the folder have been compared with the log.

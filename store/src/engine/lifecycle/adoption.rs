@@ -2,18 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::FileId;
+use pickbox_types::stat::Stat;
+use pickbox_types::time::Time;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::engine_tables::{meta_of, set_meta_of};
 use crate::engine::lifecycle::first_files;
-use crate::folder::Stat;
 use crate::index::Index;
-use crate::name::RelPath;
 use crate::placed::LocalId;
-use crate::record::FileId;
-use crate::time::Time;
 
 /// The row of the engine's table that exists until all existing files are adopted.
 pub(super) const ADOPTING_ROW: &str = "adopting";

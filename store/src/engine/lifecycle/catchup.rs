@@ -15,8 +15,8 @@ pub(in crate::engine) mod sender;
 use std::collections::BTreeMap;
 
 #[cfg(test)]
-use pickbox_raft::core::ids::LogPosition;
-use pickbox_raft::core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft_core::ids::LogPosition;
+use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
 
 use self::receiver::StateReceiver;
 use self::sender::{

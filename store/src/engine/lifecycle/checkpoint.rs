@@ -10,7 +10,8 @@
 //! That check goes by the entry that changed a file, so a large version from before the checkpoint is synced before it is
 //! placed again.
 
-use pickbox_raft::core::ids::{Index as LogIndex, LogPosition};
+use pickbox_fs::FolderError;
+use pickbox_raft_core::ids::{Index as LogIndex, LogPosition};
 
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::ADOPTING_ROW;
@@ -18,7 +19,6 @@ use crate::engine::lifecycle::engine_tables::{drop_meta_of, meta_of, set_meta_of
 use crate::engine::lifecycle::outage::Outage;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
-use crate::folder::FolderError;
 use crate::syncer::{SyncDone, SyncJob};
 
 /// While more files than this wait to be placed, the floor of checkpoints stays where it is.

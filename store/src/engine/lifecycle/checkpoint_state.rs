@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft::core::ids::{Index as LogIndex, LogPosition};
+use pickbox_raft_core::ids::{Index as LogIndex, LogPosition};
 
 use crate::placed::LocalId;
 use crate::syncer::FILES_MAX;

@@ -1,6 +1,6 @@
 //! Two tables of the index in which the engine keeps its own values.
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
 use redb::{ReadableTable, TableDefinition};
 
 use crate::engine::fatal::Fatal;

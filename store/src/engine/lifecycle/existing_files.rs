@@ -5,14 +5,15 @@
 //! proposed and nothing placed, so the folder stays as it is. If none remain after the first scan, the node continues
 //! by itself.
 
+use pickbox_fs::{Dir, FolderError};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::Body;
+
 use crate::engine::disk::state_dir::DISCARDED;
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::{Adoption, ExistingFilesPolicy};
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError};
-use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed};
-use crate::record::Body;
 
 /// Names that are tried for a file that is moved out of the folder.
 const NAMES_MAX: u32 = 100;

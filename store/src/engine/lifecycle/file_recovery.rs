@@ -5,9 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use pickbox_fs::UNFINISHED_FILE;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
 use pickbox_types::moment_scope::is_marker;
+use pickbox_types::name::Name;
+use pickbox_types::record::{Body, FileId};
+use pickbox_types::stat::{Kind, Stat};
 
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::file_hash::FileIds;
 use crate::engine::databases::late_writes::parse_kept_wal;
 use crate::engine::disk::state_dir::names_in;
@@ -16,10 +20,7 @@ use crate::engine::inbound::displaced::Written;
 use crate::engine::inbound::stage::return_whole;
 use crate::engine::inbound::staged::{content_of_whole, file_of_staged};
 use crate::engine::state::Engine;
-use crate::folder::{Kind, Stat, UNFINISHED_FILE};
-use crate::name::Name;
 use crate::placed::{LocalId, Placed};
-use crate::record::{Body, FileId};
 
 impl Engine {
     pub(super) fn recover_staging(

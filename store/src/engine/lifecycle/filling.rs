@@ -1,6 +1,8 @@
 //! Whether a folder that is new to this node has had all files yet. Until then nobody should serve it. The answer is
 //! stored, because a node that restarts without a majority cannot find it out.
 
+use pickbox_types::name::RelPath;
+
 use crate::engine::clients::shown::{Shown, WaitGoal};
 use crate::engine::disk::folder_identity::Standing;
 use crate::engine::fatal::Fatal;
@@ -9,7 +11,6 @@ use crate::engine::lifecycle::engine_tables::{meta_of, set_meta_of};
 use crate::engine::ports::FolderCondition;
 use crate::engine::state::Engine;
 use crate::index::Index;
-use crate::name::RelPath;
 
 /// The row of the engine's table that exists until the folder is filled.
 const FILLING_ROW: &str = "filling";

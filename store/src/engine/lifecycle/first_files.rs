@@ -1,13 +1,14 @@
 //! Tells the log which files were in the folder before it was replicated, so that no undo takes them for new ones.
 
-use crate::agreed::level::Level;
+use pickbox_types::level::Level;
+use pickbox_types::time::Time;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::was_there;
 use crate::engine::lifecycle::engine_tables::set_meta_of;
 use crate::engine::state::Engine;
 use crate::index::Index;
 use crate::placed::Placed;
-use crate::time::Time;
 
 /// The row of the engine's table with the time at which the folder was adopted. It exists until those files are sent,
 /// which may be long after the adoption has ended.

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use pickbox_raft::api::{Command, Release};
-use pickbox_raft::core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
 
 use crate::contents::history::KEPT_FREE;
 use crate::engine::lifecycle::catchup::sender::HELD_LOG_BYTES_MAX;

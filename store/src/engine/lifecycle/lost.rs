@@ -4,10 +4,11 @@
 //! kept for people who investigate the loss. Files that are found by their names (`staging`, `quarantine`, `history`)
 //! stay where they are.
 
+use pickbox_fs::{Dir, FolderError, Found};
+use pickbox_types::name::Name;
+
 use crate::engine::disk::state_dir::StateDir;
 use crate::engine::rows::journal_file::is_journal;
-use crate::folder::{Dir, FolderError, Found};
-use crate::name::Name;
 
 /// The directory of former states.
 const LOST: &str = "lost";
@@ -135,8 +136,9 @@ mod tests {
     use std::collections::BTreeMap;
     use std::path::Path;
 
+    use pickbox_types::name::RelPath;
+
     use super::*;
-    use crate::name::RelPath;
 
     /// The files in a state directory, without its usual directories.
     fn files(at: &Path) -> BTreeMap<String, String> {

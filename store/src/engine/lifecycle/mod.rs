@@ -37,7 +37,9 @@ mod tick;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::record::FileId;
+use pickbox_types::time::Time;
 
 use self::adoption::Adoption;
 use self::catchup::StateTransfer;
@@ -46,8 +48,6 @@ use self::kept_log::KeptLog;
 use self::outage::Outage;
 use self::racy_files::{ExplainedChanges, RacyFiles};
 use crate::contents::Ticket;
-use crate::record::FileId;
-use crate::time::Time;
 
 /// How far the start is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -90,7 +90,7 @@ pub(super) struct Lifecycle {
     /// Files that a power outage may have damaged.
     pub(super) suspects: BTreeSet<FileId>,
     /// The last entry in which this node has sent each file, where a power outage has made it forget that.
-    own_writes: BTreeMap<FileId, pickbox_raft::core::ids::Index>,
+    own_writes: BTreeMap<FileId, pickbox_raft_core::ids::Index>,
     /// Files that may have changed unseen at the end of the last run.
     pub(super) racy: RacyFiles,
     pub(super) explained: ExplainedChanges,

@@ -1,16 +1,16 @@
 //! Opens the index at the start of the node.
 
-use pickbox_raft::core::ids::LogPosition;
-use pickbox_raft::core::members::Members;
+use pickbox_fs::FolderError;
+use pickbox_raft_core::ids::LogPosition;
+use pickbox_raft_core::members::Members;
+use pickbox_types::name::{Name, RelPath};
 
 use crate::engine::disk::state_dir::{StateDir, names_in};
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::engine_tables::{meta_of, set_meta_of};
 use crate::engine::lifecycle::lost::INDEX;
 use crate::engine::rows::journal_file::is_journal;
-use crate::folder::FolderError;
 use crate::index::{Index, IndexError};
-use crate::name::{Name, RelPath};
 
 /// The position from which the log continues.
 #[derive(Clone, Debug)]

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use pickbox_raft::core::ids::{ClusterId, Incarnation, NodeId};
+use pickbox_fs::{Accounts, Folder};
+use pickbox_raft_core::ids::{ClusterId, Incarnation, NodeId};
+use pickbox_types::brake::BrakeRule;
+use pickbox_types::breaker::HoldRule;
+use pickbox_types::level::Level;
+use pickbox_types::owner::{MissingAccount, OwnerRule};
 
-use crate::agreed::level::Level;
-use crate::brake::BrakeRule;
-use crate::breaker::HoldRule;
 use crate::contents::history::HistoryStore;
 use crate::engine::disk::folder_identity::FolderRule;
 use crate::engine::disk::state_dir::StateDir;
 use crate::engine::lifecycle::adoption::ExistingFilesPolicy;
-use crate::folder::{Accounts, Folder};
-use crate::owner::{MissingAccount, OwnerRule};
 
 /// The options of an engine.
 #[derive(Debug)]

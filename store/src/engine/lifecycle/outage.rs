@@ -1,10 +1,9 @@
 //! A power outage that ended the last run, as stored in the index.
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::record::FileId;
+use pickbox_types::time::Time;
 use serde::{Deserialize, Serialize};
-
-use crate::record::FileId;
-use crate::time::Time;
 
 /// A power outage, from the start that detects it until all files that it may have damaged are checked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,6 +1,14 @@
 //! Collects the facts about a suspect file for [`OutageTimes::is_edit`].
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_fs::Found;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::history_rows::HistoryFilter;
+use pickbox_types::name::DEPTH_MAX;
+use pickbox_types::past::FileState;
+use pickbox_types::reconcile::{Agreed, View};
+use pickbox_types::record::{Body, FileId};
+use pickbox_types::stat::Kind;
+use pickbox_types::time::Time;
 
 use super::outage_matching::STATES_MAX;
 use crate::engine::fatal::Fatal;
@@ -9,14 +17,7 @@ use crate::engine::lifecycle::outage_matching::OutageSpan;
 use crate::engine::lifecycle::outage_verdict::{Difference, OutageTimes, Placement};
 use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::state::Engine;
-use crate::folder::{Found, Kind};
-use crate::history_rows::HistoryFilter;
-use crate::name::DEPTH_MAX;
-use crate::past::FileState;
 use crate::placed::{LocalId, Placed, Seen};
-use crate::reconcile::{Agreed, View};
-use crate::record::{Body, FileId};
-use crate::time::Time;
 
 /// The row of the engine's table with the time of the last journal write before the last power outage.
 const OUTAGE_LAST_WRITE: &str = "cut-last-write";

@@ -7,7 +7,14 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::history_rows::HistoryFilter;
+use pickbox_types::ignored::is_ignore_file;
+use pickbox_types::name::{DEPTH_MAX, Name};
+use pickbox_types::reconcile::{Base, View};
+use pickbox_types::record::{Attributes, Body, FileId};
+use pickbox_types::stat::{Kind, Stat};
+use pickbox_types::time::Time;
 
 use super::outage_verdict::{OutageTimes, Placement};
 use crate::engine::fatal::Fatal;
@@ -15,14 +22,7 @@ use crate::engine::inbound::out_of_sight::file_of_temporary;
 use crate::engine::lifecycle::adoption::{VERSIONS_MAX, deleted_id};
 use crate::engine::row_view::{agreed_attributes, place_in_log};
 use crate::engine::state::Engine;
-use crate::folder::{Kind, Stat};
-use crate::history_rows::HistoryFilter;
-use crate::ignored::is_ignore_file;
-use crate::name::{DEPTH_MAX, Name};
 use crate::placed::{LocalId, Placed, Seen};
-use crate::reconcile::{Base, View};
-use crate::record::{Attributes, Body, FileId};
-use crate::time::Time;
 
 /// The most states of one name that are read. The oldest come first, and those are the ones from before the outage.
 pub(super) const STATES_MAX: usize = 65_536;

@@ -1,18 +1,19 @@
 //! What a power outage leaves in quarantine: entries without their rows, and rows without their entries.
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_fs::Found;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::history_rows::HistoryFilter;
+use pickbox_types::name::Name;
+use pickbox_types::reconcile::{Base, Place, View};
+use pickbox_types::record::Body;
+use pickbox_types::stat::{Kind, Stat};
 
 use super::outage_matching::OutageSpan;
 use super::outage_verdict::Placement;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::displaced::former_file;
 use crate::engine::state::Engine;
-use crate::folder::{Found, Kind, Stat};
-use crate::history_rows::HistoryFilter;
-use crate::name::Name;
 use crate::placed::{LocalId, Placed};
-use crate::reconcile::{Base, Place, View};
-use crate::record::Body;
 
 impl Engine {
     /// Gives an evicted directory its row again, and returns whether the name is that of one. It would return to the

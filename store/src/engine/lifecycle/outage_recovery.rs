@@ -6,7 +6,11 @@
 //! agreed version is placed again, and the damaged file goes to the history. The power outage is stored in the index until
 //! no file is suspect, so that a kill or another power outage during the repair does no harm.
 
-use pickbox_raft::core::ids::{Incarnation, Index as LogIndex};
+use pickbox_raft_core::ids::{Incarnation, Index as LogIndex};
+use pickbox_types::reconcile::Base;
+use pickbox_types::record::{Body, FileId};
+use pickbox_types::stat::Kind;
+use pickbox_types::time::Time;
 
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::was_there;
@@ -14,11 +18,7 @@ use crate::engine::lifecycle::outage::Outage;
 use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::row_view::Actual;
 use crate::engine::state::Engine;
-use crate::folder::Kind;
 use crate::placed::{LocalId, Placed, RowState};
-use crate::reconcile::Base;
-use crate::record::{Body, FileId};
-use crate::time::Time;
 
 /// The row of the engine's table with the run that detected the last power outage.
 const OUTAGE_NOTICED_BY: &str = "cut-noticed-by";
@@ -30,7 +30,7 @@ const OUTAGE_FLOOR: &str = "cut-floor";
 impl Engine {
     /// Detects that the last run ended by a power outage, which may have lost the contents of the page cache.
     pub(super) fn detect_outage(&mut self) -> Result<(), Fatal> {
-        let now = crate::folder::mount_identity(self.disk.folder.root());
+        let now = pickbox_fs::mount_identity(self.disk.folder.root());
         let floor = self.meta("floor")?;
         self.lifecycle.checkpoint.floor =
             floor.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default();

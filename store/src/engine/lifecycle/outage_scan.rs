@@ -5,7 +5,10 @@
 //! is [matched](super::outage_matching) and compared. What could not be read is judged when it is found, and keeps the outage
 //! open until then.
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_fs::Found;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::name::Name;
+use pickbox_types::observation::Hint;
 
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::outage::Outage;
@@ -14,9 +17,6 @@ use crate::engine::pending::Look;
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::sightings::owed_walk::Walk;
 use crate::engine::state::Engine;
-use crate::folder::Found;
-use crate::name::Name;
-use crate::observation::Hint;
 use crate::placed::{LocalId, Placed};
 
 impl Engine {

@@ -5,8 +5,8 @@
 //! unknown, but the daemon writes its journal around each change of the folder: changes after the last write are a
 //! user's, apart from the one step that was under way.
 
-use crate::folder::Stat;
-use crate::time::Time;
+use pickbox_types::stat::Stat;
+use pickbox_types::time::Time;
 
 /// How long after its last journal write the daemon may have changed the folder.
 const LAST_STEP_SECS: i64 = 2;

@@ -4,15 +4,15 @@
 //! made a later version of the same file. Without its true base, that would be a conflict with this node's own version,
 //! and the older one would keep the name.
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::op::{Change, Op, Outcome};
+use pickbox_types::reconcile::Base;
+use pickbox_types::record::{Body, FileId};
 
 use crate::agreed::Touched;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::op::{Change, Op, Outcome};
 use crate::placed::{LocalId, Placed};
-use crate::reconcile::Base;
-use crate::record::{Body, FileId};
 
 impl Engine {
     /// Notes the files that an entry of this node has written, if no row expects that entry.

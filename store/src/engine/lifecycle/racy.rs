@@ -2,18 +2,19 @@
 //!
 //! [`RacyFiles`]: crate::engine::lifecycle::racy_files::RacyFiles
 
-use crate::content_id::INLINE_BYTES_MAX;
+use pickbox_types::content_id::INLINE_BYTES_MAX;
+use pickbox_types::time::Time;
+
 use crate::engine::cuts::noted_turns;
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::attribute_review::AttributeReview;
 use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
-use crate::time::Time;
 
 /// A change must be this much older than the last journal to be certainly seen: the time from the stop of the watcher
 /// to the last journal at a clean stop, plus the coarsest clock (2 s).
 const MARGIN_SECS: i64 = 15;
-/// The same on the writer of a service. Its [files in doubt](crate::cuts::doubts) are not stored, and a queued write
+/// The same on the writer of a service. Its [files in doubt](pickbox_types::cuts::doubts) are not stored, and a queued write
 /// may have landed since they were read.
 const WRITER_MARGIN_SECS: i64 = 120;
 

@@ -11,9 +11,10 @@
 
 use std::collections::{HashSet, VecDeque};
 
-use crate::folder::{Kind, Stat};
+use pickbox_types::stat::{Kind, Stat};
+use pickbox_types::time::Time;
+
 use crate::placed::{LocalId, Seen};
-use crate::time::Time;
 
 /// Explained changes that are remembered for the next run.
 const EXPLAINED_MAX: usize = 4_096;

@@ -5,12 +5,14 @@
 //! folder shows no sign of that move. In doubt the file is an edit. If the guess is wrong, a user's rename is undone;
 //! the content stays in the folder.
 
+use pickbox_fs::Found;
+use pickbox_types::name::{DEPTH_MAX, RelPath};
+use pickbox_types::reconcile::View;
+use pickbox_types::record::{Body, FileId};
+use pickbox_types::stat::Stat;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::folder::{Found, Stat};
-use crate::name::{DEPTH_MAX, RelPath};
-use crate::reconcile::View;
-use crate::record::{Body, FileId};
 
 /// Files with the same content that are looked at.
 const TWINS_MAX: usize = 64;

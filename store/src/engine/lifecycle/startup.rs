@@ -9,9 +9,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use pickbox_fs::Found;
 use pickbox_raft::api::Command;
-use pickbox_raft::core::ids::{Index as LogIndex, Serial};
-use pickbox_raft::core::log::{Payload, Proposal};
+use pickbox_raft_core::ids::{Index as LogIndex, Serial};
+use pickbox_raft_core::log::{Payload, Proposal};
+use pickbox_types::name::RelPath;
+use pickbox_types::record::FileId;
 
 use crate::background::{Bell, DeferredJobs};
 use crate::engine::clients::Clients;
@@ -28,11 +31,10 @@ use crate::engine::forgetting::Forgetting;
 use crate::engine::git::LostLists;
 use crate::engine::inbound::Inbound;
 use crate::engine::keeping::{Keeping, backfill};
-use crate::engine::lifecycle::adoption::ExistingFilesPolicy;
-use crate::engine::lifecycle::filling;
+use crate::engine::lifecycle::adoption::{self, ExistingFilesPolicy};
 use crate::engine::lifecycle::lost::{has_used_state, was_set_aside};
 use crate::engine::lifecycle::options::EngineOptions;
-use crate::engine::lifecycle::{Lifecycle, StartPhase, adoption};
+use crate::engine::lifecycle::{Lifecycle, StartPhase, filling};
 use crate::engine::mounts::Mounts;
 use crate::engine::mounts::saves::Saves;
 use crate::engine::order::Order;
@@ -46,12 +48,9 @@ use crate::engine::scrub::Scrubs;
 use crate::engine::sightings::Sightings;
 use crate::engine::sightings::ignoring::Lost;
 use crate::engine::state::Engine;
-use crate::folder::Found;
 use crate::index::Index;
-use crate::name::RelPath;
 use crate::placed::journal::{Replay, replay};
 use crate::placed::{LocalId, Placed};
-use crate::record::FileId;
 
 impl Engine {
     /// Opens an engine and recovers the rows of the last run.

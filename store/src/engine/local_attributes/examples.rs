@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use pickbox_types::name::RelPath;
+use pickbox_types::services::{ATTRIBUTE_NAMES_MAX, AttributeFinding};
+
 use super::Look;
 use crate::engine::fatal::Fatal;
-use crate::name::RelPath;
-use crate::services::{ATTRIBUTE_NAMES_MAX, AttributeFinding};
 
 /// The most paths that are kept for one attribute.
 pub(super) const PATHS_MAX: usize = 64;

@@ -11,10 +11,11 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::services::AttributeFinding;
+
 use self::examples::Examples;
 use crate::engine::fatal::Fatal;
-use crate::name::{Name, RelPath};
-use crate::services::AttributeFinding;
 
 /// A walk ends its step for one tick when it has looked at so many entries.
 const LOOKS_PER_TICK: usize = 256;

@@ -131,6 +131,6 @@ proptest! {
         let on_disk: std::collections::BTreeSet<_> = on_disk.collect();
         let named = rig.names();
         prop_assert!(named.iter().all(|it| on_disk.contains(it)));
-        prop_assert_eq!(named.len(), on_disk.len().min(crate::services::ATTRIBUTE_NAMES_MAX));
+        prop_assert_eq!(named.len(), on_disk.len().min(pickbox_types::services::ATTRIBUTE_NAMES_MAX));
     }
 }

@@ -11,10 +11,10 @@ use std::collections::BTreeMap;
 
 pub(super) use self::recording::{EntryFacts, EntryView};
 pub(super) use self::shelf::{PLACE, TurnShelf};
-use crate::files::Index;
-use crate::name::RelPath;
-use crate::rules::RuleSet;
-use crate::services::Services;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::name::RelPath;
+use pickbox_types::rules::RuleSet;
+use pickbox_types::services::Services;
 
 /// The pause between two searches for records that have expired.
 const EXPIRE_EVERY_MS: u64 = 3_600_000;

@@ -2,14 +2,16 @@
 
 use std::error::Error;
 
+use pickbox_fs::{Dir, Folder, FolderError, Found, free_bytes};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::{Attributes, Body};
+use pickbox_types::stat::{Kind, Stat};
+use pickbox_types::time::Time;
+
 use crate::contents::live_file::copy;
 use crate::engine::fatal::Fatal;
 use crate::engine::writers::keep;
-use crate::folder::{Dir, Folder, FolderError, Found, Kind, Stat, free_bytes};
 use crate::lost_turns::{KeptFile, LostEntry, empty_file, kept_name};
-use crate::name::{Name, RelPath};
-use crate::record::{Attributes, Body};
-use crate::time::Time;
 
 /// A file that was written so shortly before the last change of the directory is kept, even if it looks like the
 /// cluster's version. After queued writes or a power outage its times prove nothing, and the history drops the versions

@@ -2,14 +2,15 @@
 
 use std::error::Error;
 
+use pickbox_fs::{Dir, Folder, FolderError, Found};
+use pickbox_raft_core::ids::Index;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::services::LostTurn;
+
 use super::recording::{DirectoryListing, EntryView};
 use crate::engine::fatal::Fatal;
 use crate::engine::writers::{directory, names, remove_tree};
-use crate::files::Index;
-use crate::folder::{Dir, Folder, FolderError, Found};
 use crate::lost_turns::{ENTRIES_FILE, TURN_FILE, turn_name};
-use crate::name::{Name, RelPath};
-use crate::services::LostTurn;
 use crate::state_file::{self, Survives};
 
 /// Its name in `discarded`.

@@ -1,9 +1,9 @@
 //! Decides whether a mount in the folder hides replicated files, and says what to do about one that does.
 
-use crate::alarm::Alarm;
-use crate::ignored::IGNORE_FILE;
-use crate::name::{Name, RelPath};
-use crate::problem_kind::ProblemKind;
+use pickbox_types::alarm::Alarm;
+use pickbox_types::ignored::IGNORE_FILE;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::problem_kind::ProblemKind;
 
 /// What the cluster has at the path of a mount point.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,9 +12,11 @@ pub(super) mod saves;
 
 use std::collections::BTreeSet;
 
+use pickbox_fs::{Folder, FolderMounts, MountTableWatch};
+use pickbox_types::name::RelPath;
+use pickbox_types::stat::{Kind, Stat};
+
 use self::saves::Saves;
-use crate::folder::{Folder, FolderMounts, Kind, MountTableWatch, Stat};
-use crate::name::RelPath;
 
 /// The longest time for which the engine sleeps. Neither a mount nor a write to an old version wakes it.
 pub(super) const CHECK_MS: u64 = 2_000;

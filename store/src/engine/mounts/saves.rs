@@ -6,14 +6,15 @@
 //!
 //! The status names the copy for as long as it exists, because the program still does not see the file itself.
 
+use pickbox_fs::{Dir, File, FolderError, WriteWatch};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::FileId;
+use pickbox_types::stat::Stat;
+use pickbox_types::time::Time;
 use serde::{Deserialize, Serialize};
 
-use crate::content_id::ContentId;
-use crate::folder::{Dir, File, FolderError, Stat, WriteWatch};
-use crate::name::{Name, RelPath};
-use crate::record::FileId;
 use crate::state_file::{self, Survives};
-use crate::time::Time;
 
 /// The file of the state directory that has the list.
 const STATE_FILE: &str = "mounted-saves";

@@ -7,14 +7,15 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
+use pickbox_types::name::DEPTH_MAX;
+use pickbox_types::record::FileId;
+
 use crate::engine::clients::explain::PendingItem;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::WaitReason;
 use crate::engine::pending::reason::{Blocker, Quarantined, Wait};
 use crate::engine::state::Engine;
-use crate::name::DEPTH_MAX;
 use crate::placed::{LocalId, RowState};
-use crate::record::FileId;
 
 /// The entries of a directory that are searched for one that keeps it from being removed.
 const ENTRIES_MAX: usize = 64;

@@ -3,7 +3,11 @@
 //! Under `order=strict`, deletions come last. An index that changes again while it waits moves to the end, and until it
 //! is placed this disk has the old one, which names the deleted files.
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::name::DEPTH_MAX;
+use pickbox_types::record::{Body, FileId, Record};
+use pickbox_types::stat::Kind;
+use pickbox_types::zones::Zone;
 
 use crate::contents::ContentCommand;
 use crate::engine::fatal::Fatal;
@@ -13,11 +17,7 @@ use crate::engine::order::lane::target;
 use crate::engine::outbound::transfers::content_of;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
-use crate::folder::Kind;
-use crate::name::DEPTH_MAX;
 use crate::placed::LocalId;
-use crate::record::{Body, FileId, Record};
-use crate::zones::Zone;
 
 impl Engine {
     /// Notes the result of an attempt to place a file.

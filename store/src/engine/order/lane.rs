@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pickbox_types::name::{Name, RelPath};
+
 use super::{ORDER_MS, WAIT_MS};
-use crate::name::{Name, RelPath};
 
 /// A large file that has not arrived, with what its direction has to know of it.
 #[derive(Debug)]

@@ -5,14 +5,15 @@
 //! wait for large files of the new release. Without this rule the deletions would overtake it, and it would lead
 //! nowhere.
 
+use pickbox_types::name::RelPath;
+use pickbox_types::record::{Body, FileId, Record};
+
 use crate::agreed::Touched;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::WaitReason;
 use crate::engine::order::lane::target;
 use crate::engine::state::Engine;
-use crate::name::RelPath;
 use crate::placed::LocalId;
-use crate::record::{Body, FileId, Record};
 
 impl Engine {
     /// Notes whether a row waits to be proposed. Returns whether it may go on waiting.

@@ -32,17 +32,17 @@ mod vacated_names;
 
 use std::collections::BTreeMap;
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::name::Name;
+use pickbox_types::record::FileId;
+use pickbox_types::zones::Zone;
 
 use self::lane::Lane;
 use self::outgoing::LastWrite;
 use self::repository_cache::RepositoryCache;
 use self::services::ServiceWork;
 use self::strict_queue::StrictQueue;
-use crate::name::Name;
 use crate::placed::LocalId;
-use crate::record::FileId;
-use crate::zones::Zone;
 
 /// How long later changes wait for a large file.
 pub(in crate::engine) const ORDER_MS: u64 = 1_000;

@@ -1,7 +1,14 @@
 //! Which changes of this disk wait for large files on their way to the log. The rules are in [`super`].
 
+use pickbox_types::content_id::INLINE_BYTES_MAX;
+use pickbox_types::name::{DEPTH_MAX, RelPath};
+use pickbox_types::record::Body;
+use pickbox_types::rules::SendOrder;
+use pickbox_types::stat::{Kind, Stat};
+use pickbox_types::time::Time;
+use pickbox_types::zones::Zone;
+
 use crate::agreed::repository::is_repository;
-use crate::content_id::INLINE_BYTES_MAX;
 use crate::contents::OFFERS_ACTIVE_MAX;
 use crate::engine::fatal::Fatal;
 use crate::engine::order::chains::Needs;
@@ -11,14 +18,8 @@ use crate::engine::pending::explanation::Circumstances;
 use crate::engine::pending::reason::Blocker;
 use crate::engine::sightings::owed_walk::Walk;
 use crate::engine::state::Engine;
-use crate::folder::{Kind, Stat};
 use crate::index::IndexError;
-use crate::name::{DEPTH_MAX, RelPath};
 use crate::placed::LocalId;
-use crate::record::Body;
-use crate::rules::SendOrder;
-use crate::time::Time;
-use crate::zones::Zone;
 
 /// The most large files that wait for earlier ones while a majority has them. Each occupies a slot for offers, which
 /// the earlier ones need. The newest wait, because an index is written last.

@@ -6,9 +6,8 @@
 use std::cell::RefCell;
 
 use foldhash::HashMap;
-use pickbox_raft::core::ids::LogPosition;
-
-use crate::record::FileId;
+use pickbox_raft_core::ids::LogPosition;
+use pickbox_types::record::FileId;
 
 /// Directories from which on all are forgotten.
 const DIRECTORIES_MAX: usize = 1_024;
@@ -38,7 +37,7 @@ impl RepositoryCache {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_raft::core::ids::Index;
+    use pickbox_raft_core::ids::Index;
 
     use super::*;
 

@@ -3,21 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use foldhash::HashMap;
-use pickbox_raft::terminal::shell_word;
+use pickbox_support::terminal::shell_word;
 use pickbox_types::level::Level;
+use pickbox_types::name::RelPath;
+use pickbox_types::observation::{Question, WatchFocus};
+use pickbox_types::record::FileId;
 use pickbox_types::rules::RuleKey;
 use pickbox_types::services::Readers;
+use pickbox_types::zones::{Zone, Zones};
 
 use crate::contents::ContentCommand;
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::{Outgoing, WatchRequest};
 use crate::engine::state::Engine;
-use crate::name::RelPath;
-use crate::observation::Question;
-use crate::observation::WatchFocus;
 use crate::placed::{LocalId, Placed};
-use crate::record::FileId;
-use crate::zones::{Zone, Zones};
 
 /// The queued rows that a zone covers, in order.
 #[derive(Debug)]

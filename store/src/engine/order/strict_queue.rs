@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft::core::ids::Index as LogIndex;
-
-use crate::record::FileId;
-use crate::zones::{Zone, ZonedQueue};
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::record::FileId;
+use pickbox_types::zones::{Zone, ZonedQueue};
 
 /// The place of a change among those that wait: its entry, then the order of arrival.
 type QueuePlace = (LogIndex, u64);

@@ -4,17 +4,19 @@
 //! transfer. So the rename waits for it, and the other hosts show the old file until then, as after an overwrite. The same
 //! holds for a directory, and for the deletions in a directory that is replaced.
 
-use crate::agreed::level::Level;
-use crate::content_id::INLINE_BYTES_MAX;
+use pickbox_fs::{FolderError, Found};
+use pickbox_types::content_id::INLINE_BYTES_MAX;
+use pickbox_types::level::Level;
+use pickbox_types::name::Name;
+use pickbox_types::record::FileId;
+use pickbox_types::stat::{Kind, Stat};
+
 use crate::engine::deletions::MISSING_MS;
 use crate::engine::fatal::Fatal;
 use crate::engine::order::WAIT_MS;
 use crate::engine::pending::reason::Blocker;
 use crate::engine::state::Engine;
-use crate::folder::{FolderError, Found, Kind, Stat};
-use crate::name::Name;
 use crate::placed::{LocalId, Placed};
-use crate::record::FileId;
 
 /// How long the rename of a directory or a large file waits for the second rename of a swap.
 const SWAP_MS: u64 = 100;

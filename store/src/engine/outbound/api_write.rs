@@ -2,15 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pickbox_types::files::Step;
+use pickbox_types::locks::LockOp;
+use pickbox_types::name::RelPath;
+use pickbox_types::op::{self, Op};
+use pickbox_types::requests::{Answer, Request};
+use pickbox_types::services::SERVICE_NAME_BYTES_MAX;
+use pickbox_types::snapshots::SNAPSHOT_NAME_BYTES_MAX;
+
 use crate::contents::Ticket;
 use crate::engine::clients::pending_transactions;
-use crate::engine::ports::{Answer, Request};
-use crate::files::Step;
-use crate::locks::LockOp;
-use crate::name::RelPath;
-use crate::op::{self, Op};
-use crate::services::SERVICE_NAME_BYTES_MAX;
-use crate::snapshots::SNAPSHOT_NAME_BYTES_MAX;
 
 /// A client's write, from its arrival to its answer.
 pub(in crate::engine) struct ApiWrite {

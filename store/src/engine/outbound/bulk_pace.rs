@@ -10,12 +10,12 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft::core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
+use pickbox_types::name::RelPath;
 
 use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse};
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::name::RelPath;
 
 /// The number of the questions about batches. No wait of a client gets it.
 pub(in crate::engine) const PACES: u64 = u64::MAX;

@@ -14,10 +14,11 @@
 
 use std::collections::BTreeMap;
 
+use pickbox_types::observation::Hint;
+use pickbox_types::stat::Stat;
+
 use crate::contents::Reading;
 use crate::engine::outbound::budget::{Budget, Rate, cost_ms};
-use crate::folder::Stat;
-use crate::observation::Hint;
 use crate::placed::LocalId;
 
 /// Interrupted offers after which a file counts as changing. An ordinary save can cause one or two.
@@ -206,9 +207,10 @@ impl ChangingFiles {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_types::stat::Kind;
+    use pickbox_types::time::Time;
+
     use super::*;
-    use crate::folder::Kind;
-    use crate::time::Time;
 
     const ID: LocalId = LocalId::FIRST;
 

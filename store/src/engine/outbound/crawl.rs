@@ -1,7 +1,8 @@
 //! Notices that large files arrive too slowly to be of use. They still move, so nothing else reports them.
 
+use pickbox_types::transfers::Direction;
+
 use crate::contents::TransferProgress;
-use crate::transfers::Direction;
 
 /// Bytes a second, for all transfers of a direction together. It lies just below the lowest `bulk-rate`.
 const RATE_MIN: u64 = 30_000;

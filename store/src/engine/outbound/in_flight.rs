@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use pickbox_raft::core::ids::Index as LogIndex;
-use pickbox_raft::core::log::{Payload, Proposal};
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::log::{Payload, Proposal};
 
 use crate::engine::outbound::api_write::ApiWrite;
 use crate::placed::journal::{ProposalNote, ProposedRow};

@@ -1,9 +1,12 @@
 //! Contents of large files: events of the content worker, and the staging directory.
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_fs::FolderError;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::record::{Body, FileId};
+use pickbox_types::stat::Stat;
 
 use crate::agreed::Touched;
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::{ContentCommand, ContentEvent, FetchFailure, FetchForm, Ticket};
 use crate::engine::clients::pending_transactions::Part;
 use crate::engine::cuts::CutEvent;
@@ -14,9 +17,7 @@ use crate::engine::outbound::transfers::content_of;
 use crate::engine::pending::Holders;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
-use crate::folder::{FolderError, Stat};
 use crate::placed::{LocalId, Seen};
-use crate::record::{Body, FileId};
 
 /// Most files that are checked for whether they lack a content.
 const HOLDERS_MAX: usize = 64;

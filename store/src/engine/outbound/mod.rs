@@ -30,7 +30,7 @@ pub(super) mod transfers;
 pub(super) mod wall_clock;
 mod write_set;
 
-use pickbox_raft::core::ids::Serial;
+use pickbox_raft_core::ids::Serial;
 
 use self::api_queue::ApiQueue;
 use self::bulk_pace::BulkPace;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft::core::ids::NodeId;
-use pickbox_raft::core::members::{MemberRole, Members};
+use pickbox_raft_core::ids::NodeId;
+use pickbox_raft_core::members::{MemberRole, Members};
+use pickbox_types::content_id::INLINE_BYTES_MAX;
 
-use crate::content_id::INLINE_BYTES_MAX;
 use crate::contents::message::OfferRefusal;
 use crate::contents::{ContentCommand, OfferRequest, OfferedFile, Quorum, Reading, Ticket};
 use crate::engine::fatal::Fatal;

@@ -11,12 +11,14 @@ mod places;
 use std::sync::Arc;
 
 use pickbox_raft::api::Command;
-use pickbox_raft::core::ids::Serial;
-use pickbox_raft::core::log::{Payload, Proposal};
+use pickbox_raft_core::ids::Serial;
+use pickbox_raft_core::log::{Payload, Proposal};
+use pickbox_types::level::Level;
+use pickbox_types::op::{Change, OPS_MAX, Op, Parent};
+use pickbox_types::zones::Zone;
 
 use self::draft::Draft;
 use self::order::Drafted;
-use crate::agreed::level::Level;
 use crate::agreed::payload;
 use crate::engine::clients::explain::PendingItem;
 use crate::engine::clients::pending_restores::RIGHTS_BYTES;
@@ -32,9 +34,7 @@ use crate::engine::outbound::write_set::WriteSet;
 use crate::engine::pending::reason::{Blocker, Delay};
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
-use crate::op::{Change, OPS_MAX, Op, Parent};
 use crate::placed::LocalId;
-use crate::zones::Zone;
 
 /// If so many rows wait while large files travel, the next draft waits a moment. Each draft looks at all of them again,
 /// and every file that arrives would cause one.
@@ -280,7 +280,7 @@ impl Engine {
 
     /// Whether a row is a regular file. A batch ends only before one, so that the steps of a swap stay together.
     fn brings_file(&self, id: LocalId) -> Result<bool, Fatal> {
-        Ok(self.seen_stat(id)?.is_some_and(|stat| stat.kind == crate::folder::Kind::File))
+        Ok(self.seen_stat(id)?.is_some_and(|stat| stat.kind == pickbox_types::stat::Kind::File))
     }
 
     /// Why a row waits because of `order=strict`. A large file that needs its name may still take it along.

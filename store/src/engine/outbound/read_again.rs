@@ -1,12 +1,13 @@
 //! Files that have to be read again before anything is decided about them.
 
+use pickbox_types::name::RelPath;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::pending::Look;
 use crate::engine::pending::explanation::FlushRule;
 use crate::engine::ports::WatchRequest;
 use crate::engine::sightings::LOOK_MS;
 use crate::engine::state::Engine;
-use crate::name::RelPath;
 use crate::placed::{LocalId, Placed};
 
 /// How often the plan for a resting file is renewed: it may have stopped changing.

@@ -3,6 +3,10 @@
 //! A change does not end the offer of a snapshot. Once a majority holds the copy, the row describes the copy instead of
 //! the file, as if the watcher were late, and is proposed like any other. Afterwards the file is read again.
 
+use pickbox_types::observation::Hint;
+use pickbox_types::record::Body;
+use pickbox_types::stat::Stat;
+
 use crate::contents::{Reading, Ticket};
 use crate::engine::clients::pending_transactions::Part;
 use crate::engine::fatal::Fatal;
@@ -10,10 +14,7 @@ use crate::engine::outbound::changing::{ReadPlan, Urgency};
 use crate::engine::outbound::snapshots::OfferedSnapshot;
 use crate::engine::pending::Holders;
 use crate::engine::state::Engine;
-use crate::folder::Stat;
-use crate::observation::Hint;
 use crate::placed::{LocalId, Placed};
-use crate::record::Body;
 
 /// How long after its snapshot was due a changing file counts as stalled.
 const OVERDUE_MS: u64 = 5_000;

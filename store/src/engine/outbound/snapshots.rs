@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::content_id::INLINE_BYTES_MAX;
-use crate::folder::{Kind, Stat};
+use pickbox_types::content_id::INLINE_BYTES_MAX;
+use pickbox_types::record::Body;
+use pickbox_types::stat::{Kind, Stat};
+
 use crate::placed::{LocalId, Placed, Seen};
-use crate::record::Body;
 
 /// The snapshots, by row.
 #[derive(Debug, Default)]

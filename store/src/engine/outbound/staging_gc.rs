@@ -7,9 +7,9 @@
 
 use std::collections::VecDeque;
 
-use pickbox_raft::core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
+use pickbox_types::content_id::ContentId;
 
-use crate::content_id::ContentId;
 use crate::contents::EndedOffer;
 use crate::contents::message::OfferId;
 

@@ -1,6 +1,7 @@
 //! Releases contents in staging that this node does not need any more. [`super::staging_gc`] has the queue.
 
-use crate::content_id::ContentId;
+use pickbox_types::content_id::ContentId;
+
 use crate::contents::ContentCommand;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::staging_gc::{GcCandidate, StagedBy};

@@ -3,17 +3,17 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::history_rows::HistoryFilter;
+use pickbox_types::record::{Body, Record};
+use pickbox_types::transfers::{Direction, TransferCounts};
 
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::message::OfferRefusal;
 use crate::contents::{AdvancingOffers, FetchFailure, Ticket, TransferProgress, TransferSubject};
 use crate::engine::outbound::crawl::Crawl;
-use crate::history_rows::HistoryFilter;
 use crate::index::{Index, IndexError};
 use crate::placed::{LocalId, Placed};
-use crate::record::{Body, Record};
-use crate::transfers::{Direction, TransferCounts};
 
 /// Bytes a second below which a transfer counts as stalled. The rate of one that has stopped sinks only slowly to zero.
 const FLOWING_RATE_MIN: u64 = 256;

@@ -1,7 +1,8 @@
 //! The time of day, as the file system of the folder has it.
 
-use crate::folder::{Folder, Stat};
-use crate::time::Time;
+use pickbox_fs::Folder;
+use pickbox_types::stat::Stat;
+use pickbox_types::time::Time;
 
 /// After this time, the event of any write that shares a file's change time has come.
 const EVENTS_SETTLED_SECS: i64 = 60;

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::name::RelPath;
+use pickbox_types::name::RelPath;
 
 /// The paths that the transactions of one entry change.
 #[derive(Debug, Default)]

@@ -4,15 +4,15 @@
 //! beside the log, and its history then disregards the snapshot. If the deletion does not follow, the snapshot counts
 //! again, and the node fetches what it has removed.
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::level::Level;
+use pickbox_types::op::{Change, Op, Outcome};
+use pickbox_types::requests::{Answer, Request};
+use pickbox_types::snapshots::{NamedSnapshot, SnapshotChange, SnapshotName};
 
-use crate::agreed::level::Level;
 use crate::engine::cluster::peer_requests::PeerRequest;
 use crate::engine::fatal::Fatal;
-use crate::engine::ports::{Answer, Request};
 use crate::engine::state::Engine;
-use crate::op::{Change, Op, Outcome};
-use crate::snapshots::{NamedSnapshot, SnapshotChange, SnapshotName};
 
 /// How long a client waits for the space of its snapshot.
 const SPACE_WAIT_MS: u64 = 10_000;

@@ -2,20 +2,21 @@
 
 use std::ops::ControlFlow;
 
-use pickbox_raft::core::ids::Index as LogIndex;
-
-use crate::engine::fatal::Fatal;
-use crate::engine::ports::{Answer, Availability, Request};
-use crate::engine::state::Engine;
-use crate::files::{FileAnswer, FileRefusal, LISTING_MAX};
-use crate::index::{OwnClock, StateAt};
-use crate::name::RelPath;
-use crate::op::Refusal;
-use crate::past::{
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::files::{FileAnswer, FileRefusal, LISTING_MAX};
+use pickbox_types::name::RelPath;
+use pickbox_types::op::Refusal;
+use pickbox_types::past::{
     ChangeHead, ChangePage, ChangeQuery, ChangeRow, ChangeScope, Depth, FileState, NotedPage,
     PastAnswer, PastChange, PastEntry, PastQuery, PastRefusal, TreePage, TreeQuery,
 };
-use crate::record::{Body, FileId};
+use pickbox_types::record::{Body, FileId};
+use pickbox_types::requests::{Answer, Request};
+
+use crate::engine::fatal::Fatal;
+use crate::engine::ports::Availability;
+use crate::engine::state::Engine;
+use crate::index::{OwnClock, StateAt};
 
 /// A page ends when its JSON may have this size. An answer has at most 1 MiB.
 const PAGE_BYTES: usize = 768 * 1024;

@@ -1,12 +1,13 @@
 //! Changes of the snapshots (`pickbox snapshot`), and their effect on this node.
 
+use pickbox_types::files::{FileAnswer, FileRefusal};
+use pickbox_types::op::Op;
+use pickbox_types::past::PastRefusal;
+use pickbox_types::requests::{Answer, Request};
+use pickbox_types::snapshots::SnapshotChange;
+
 use crate::engine::outbound::api_write::ApiWrite;
-use crate::engine::ports::{Answer, Request};
 use crate::engine::state::Engine;
-use crate::files::{FileAnswer, FileRefusal};
-use crate::op::Op;
-use crate::past::PastRefusal;
-use crate::snapshots::SnapshotChange;
 
 impl Engine {
     /// Proposes a change of the snapshots.

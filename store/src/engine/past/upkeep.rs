@@ -1,11 +1,12 @@
 //! What the leader proposes by itself: scheduled snapshots, and the removal of old changes.
 
+use pickbox_types::op::Op;
+use pickbox_types::requests::{Answer, Freshness, Query, Request};
+use pickbox_types::snapshots::SnapshotChange;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::api_write::ApiWrite;
-use crate::engine::ports::{Answer, Freshness, Query, Request};
 use crate::engine::state::Engine;
-use crate::op::Op;
-use crate::snapshots::SnapshotChange;
 
 /// The exact past may have so many times the rows of the list of displaced versions, since new files take rows too.
 const ROWS_PER_VERSION: u64 = 2;

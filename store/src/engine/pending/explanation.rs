@@ -3,20 +3,20 @@
 
 use std::borrow::Cow;
 
+use pickbox_fs::AccountUnknown;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::RelPath;
+use pickbox_types::why::{PendingWork, Reason, errno_words};
 use rustix::io::Errno;
 
-use crate::content_id::ContentId;
 use crate::engine::clock::TICK_MS;
 use crate::engine::gates::{Activity, Gates};
 use crate::engine::inbound::wait_reason::WaitReason;
 use crate::engine::outbound::budget::Rate;
 use crate::engine::pending::reason::{Blocker, Delay, Quarantined, Wait};
 use crate::engine::sightings::left_out::LeftOut;
-use crate::folder::AccountUnknown;
-use crate::name::RelPath;
 use crate::placed::LocalId;
 use crate::sqlite::placing::DatabaseWait;
-use crate::why::{PendingWork, Reason, errno_words};
 
 type Text = Cow<'static, str>;
 

@@ -35,7 +35,8 @@ use crate::engine::pending::reason::{Blocker, Quarantined, Wait};
 use crate::engine::pending::table::WorkTable;
 use crate::engine::pending::work::{Clearance, Group, OutboxSlot, Stage, Work};
 pub(super) use crate::engine::pending::work::{Holders, Look, RowOffer};
-use crate::folder::Stat;
+use pickbox_types::stat::Stat;
+
 use crate::placed::LocalId;
 
 /// Whether a committed change of a row brought the log closer to the disk.

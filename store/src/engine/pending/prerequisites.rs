@@ -1,6 +1,7 @@
 //! The deletions that have to be committed before a directory is moved or made readable.
 
-use crate::name::Name;
+use pickbox_types::name::Name;
+
 use crate::placed::LocalId;
 
 /// What the change of one directory depends on. The rows are collected once, so later deletions do not prolong the

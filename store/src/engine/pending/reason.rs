@@ -1,10 +1,10 @@
 //! Why a row of this disk waits. A new variant does not compile until [`super::explanation`] has its message.
 
+use pickbox_types::record::FileId;
 use rustix::io::Errno;
 
 use crate::engine::outbound::budget::Rate;
 use crate::placed::LocalId;
-use crate::record::FileId;
 
 /// The reason why a row waits. Times are in milliseconds of this run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

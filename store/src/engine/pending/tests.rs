@@ -1,5 +1,7 @@
 //! Tests of the records and their explanations, without an engine.
 
+use pickbox_fs::Folder;
+use pickbox_types::content_id::ContentId;
 use proptest::prelude::*;
 use rustix::io::Errno;
 
@@ -8,9 +10,7 @@ use super::explanation::{
 };
 use super::repeats::{REPEATS_MAX, REST_MS};
 use super::*;
-use crate::content_id::ContentId;
 use crate::engine::gates::{Gates, Halt};
-use crate::folder::Folder;
 
 const ONE: LocalId = LocalId::new(11);
 const TWO: LocalId = LocalId::new(12);

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::stat::Stat;
 
-use crate::content_id::ContentId;
 use crate::contents::Ticket;
 use crate::engine::pending::prerequisites::Prerequisites;
 use crate::engine::pending::reason::{Blocker, Delay, Quarantined, Wait};
 use crate::engine::pending::repeats::Repeats;
-use crate::folder::Stat;
 
 /// How far a change of a row is on its way to the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -2,11 +2,10 @@
 
 use std::io::ErrorKind;
 
+use pickbox_fs::{Dir, File, FolderError};
+use pickbox_types::name::Name;
+use pickbox_types::time::Time;
 use rustix::io::Errno;
-
-use crate::folder::{Dir, File, FolderError};
-use crate::name::Name;
-use crate::time::Time;
 
 /// The longest journal that is read. A checkpoint comes long before a journal is so long.
 const JOURNAL_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;

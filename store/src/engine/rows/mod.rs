@@ -8,15 +8,16 @@ mod relations;
 #[cfg(test)]
 mod tests;
 
+use pickbox_fs::{Dir, FolderError};
+use pickbox_types::name::{DEPTH_MAX, Name, RelPath};
+use pickbox_types::owner::OwnerRule;
+use pickbox_types::time::Time;
+
 use self::journal_file::JournalFile;
 use crate::engine::row_view::without_owner;
-use crate::folder::{Dir, FolderError};
 use crate::index::{Index, IndexError};
-use crate::name::{DEPTH_MAX, Name, RelPath};
-use crate::owner::OwnerRule;
 use crate::placed::journal::{self, Note, ProposalNote};
 use crate::placed::{LocalId, Placed, Tables};
-use crate::time::Time;
 
 /// The writer of the rows and of their journal.
 #[derive(Debug)]

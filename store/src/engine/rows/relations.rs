@@ -1,13 +1,14 @@
 //! Relates rows to the agreed tree: their files, their places and their actual state.
 
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::reconcile::{Agreed, Decision, Place, View, reconcile};
+use pickbox_types::record::{FileId, Record};
+use pickbox_types::stat::Stat;
+
 use super::RowReader;
 use crate::engine::row_view::{Actual, agreed_version, place_in_log};
-use crate::folder::Stat;
 use crate::index::IndexError;
-use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed, Tables};
-use crate::reconcile::{Agreed, Decision, Place, View, reconcile};
-use crate::record::{FileId, Record};
 
 /// Rows of a directory that are read together.
 const CHILDREN_PAGE: usize = 1024;

@@ -1,14 +1,14 @@
 //! Tests of the rows and their journal, without an engine.
 
+use pickbox_fs::Folder;
+use pickbox_types::reconcile::{Base, Place, View};
+use pickbox_types::record::{Attributes, Body, FileId, VersionVector};
+use pickbox_types::xattr::Xattrs;
 use tempfile::TempDir;
 
 use super::*;
-use crate::folder::Folder;
 use crate::placed::Seen;
 use crate::placed::journal::replay;
-use crate::reconcile::{Base, Place, View};
-use crate::record::{Attributes, Body, FileId, VersionVector};
-use crate::xattr::Xattrs;
 
 struct Rig {
     state: Folder,

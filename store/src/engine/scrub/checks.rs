@@ -1,11 +1,12 @@
 //! Has the files read that are [in doubt](super::doubts).
 
+use pickbox_types::name::RelPath;
+
 use crate::contents::ContentCommand;
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 use crate::locate::LocalFile;
-use crate::name::RelPath;
 use crate::placed::{LocalId, Placed};
 
 impl Engine {

@@ -4,16 +4,18 @@
 //! this file system made of attributes that it cannot store, the name that an owner's id stands for, and the hash of a
 //! file whose bytes the content worker has just verified.
 
+use pickbox_fs::{Dir, Found};
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::ignored::is_own;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::{Body, FileId, Record};
+use pickbox_types::stat::{Kind, Stat};
+
 use super::difference::{Difference, differences};
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::attributes::AttributesUnknown;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, Found, Kind, Stat};
-use crate::ignored::is_own;
-use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed, Seen};
-use crate::record::{Body, FileId, Record};
 
 /// The three pictures of a path at one moment, and how the disk differs from the log.
 #[derive(Debug, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use crate::record::{Attributes, Body};
-use crate::xattr::Xattrs;
+use pickbox_types::record::{Attributes, Body};
+use pickbox_types::xattr::Xattrs;
 
 /// One way in which the disk differs from the log at a path.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,17 +3,19 @@
 //! Other bytes in a displaced file usually are an edit that raced with the change. If nothing can have written them,
 //! they must not bring a deleted file back, or make a conflict copy.
 
+use pickbox_fs::Dir;
+use pickbox_fs::lease::Lease;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::name::Name;
+use pickbox_types::record::Body;
+use pickbox_types::stat::Kind;
+
 use super::evidence::shows_writes;
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::live_file::is_damage;
 use crate::engine::inbound::displaced::Written;
 use crate::engine::outbound::wall_clock::is_long_unchanged;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, Kind};
-use crate::lease::Lease;
-use crate::name::Name;
 use crate::placed::{LocalId, Placed, Seen};
-use crate::record::Body;
 
 impl Engine {
     /// Call this right before the file of a row leaves the folder: the rename changes its ctime.

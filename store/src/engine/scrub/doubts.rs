@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use pickbox_types::content_id::INLINE_BYTES_MAX;
+
 use super::evidence::WriteRisk;
-use crate::content_id::INLINE_BYTES_MAX;
 use crate::placed::{LocalId, Placed};
 
 /// The pause before a file is read grows with its size, so that a database that is opened all the time costs little.

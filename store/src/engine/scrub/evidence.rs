@@ -4,8 +4,8 @@
 //! Only the change time cannot be set. If it differs, an event has to explain that, and no event of a write may have
 //! come or been lost.
 
-use crate::folder::{Kind, Stat};
-use crate::observation::Hint;
+use pickbox_types::observation::Hint;
+use pickbox_types::stat::{Kind, Stat};
 
 /// Why a file may have been written although no size or time shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,8 +54,9 @@ pub(in crate::engine) fn shows_writes(stat: &Stat) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_types::time::Time;
+
     use super::*;
-    use crate::time::Time;
 
     fn stat(ctime: i64, nlink: u32) -> Stat {
         let time = |secs| Time { secs, nanos: 0 };

@@ -4,6 +4,11 @@
 //! watcher has reported all earlier events and disk, row and record are still the same. The path is then examined like
 //! any edit, which repairs it, and compared a last time.
 
+use pickbox_fs::FolderError;
+use pickbox_fs::lease::Lease;
+use pickbox_types::name::RelPath;
+use pickbox_types::observation::{Flushed, Question};
+use pickbox_types::stat::Kind;
 use rustix::io::Errno;
 
 use super::compare_path::{Compared, Mismatch};
@@ -13,10 +18,6 @@ use crate::engine::fatal::Fatal;
 use crate::engine::mounts::covered;
 use crate::engine::ports::{Outgoing, WatchRequest};
 use crate::engine::state::Engine;
-use crate::folder::{FolderError, Kind};
-use crate::lease::Lease;
-use crate::name::RelPath;
-use crate::observation::{Flushed, Question};
 
 /// Steps of the walk in one pass, so that edits do not wait for it.
 const STEPS_PER_PASS: usize = 4;

@@ -1,10 +1,11 @@
 //! Lists the paths that `fsck` compares: all that the disk has, and all that only the log has.
 
+use pickbox_fs::{Dir, Folder, FolderError, Listing};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::FileId;
+
 use crate::engine::fatal::Fatal;
-use crate::folder::{Dir, Folder, FolderError, Listing};
 use crate::index::Index;
-use crate::name::{Name, RelPath};
-use crate::record::FileId;
 
 /// Names of the log that are read together.
 const PAGE_NAMES: usize = 64;

@@ -3,11 +3,10 @@
 
 use std::collections::VecDeque;
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::stat::Stat;
+use pickbox_types::time::Time;
 use serde::{Deserialize, Serialize};
-
-use crate::content_id::ContentId;
-use crate::folder::Stat;
-use crate::time::Time;
 
 /// Inodes that are remembered. They stay after a repair, because an inode may have other names.
 const INODES_MAX: usize = 4_096;

@@ -26,14 +26,15 @@ mod verdict;
 
 use std::collections::BTreeMap;
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::scrub::{Findings, ScrubReport};
+
 use self::doubts::Doubts;
 use self::folder_check::FolderCheck;
 use self::known_rot::KnownRot;
 use self::suspects::RotSuspects;
-use crate::content_id::ContentId;
 use crate::locate::LocalFile;
 use crate::placed::LocalId;
-use crate::scrub::{Findings, ScrubReport};
 
 /// Rotten files that may wait for their contents. The next scrub finds any others again.
 const ROTTEN_MAX: usize = 4_096;

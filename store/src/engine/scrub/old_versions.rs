@@ -1,16 +1,17 @@
 //! Replaces damaged objects of the history with copies from other nodes.
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::history_rows::HistoryFilter;
+use pickbox_types::name::Name;
+use pickbox_types::record::Body;
+use pickbox_types::time::Time;
+
 use super::ROTTEN_MAX;
-use crate::content_id::ContentId;
 use crate::contents::{ContentCommand, FetchFailure};
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
-use crate::history_rows::HistoryFilter;
-use crate::name::Name;
-use crate::record::Body;
 use crate::state_file::{self, Survives};
-use crate::time::Time;
 
 /// The file of the state directory with the time of a power outage, until the objects that it may have damaged are read.
 const UNCHECKED_FILE: &str = "unchecked-versions";

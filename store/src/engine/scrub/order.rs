@@ -1,6 +1,8 @@
 //! Scrubs that an admin orders, and what `fsck` checks of the engine's own state.
 
 use pickbox_types::moment_scope::is_marker;
+use pickbox_types::requests::Answer;
+use pickbox_types::scrub::{Findings, ScrubKind, ScrubReport};
 
 use super::Scrubs;
 use super::folder_check::FolderCheck;
@@ -11,11 +13,10 @@ use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::inbound::staged::content_of_whole;
-use crate::engine::ports::{Answer, Outgoing};
+use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 use crate::index::recompute;
 use crate::placed::LocalId;
-use crate::scrub::{Findings, ScrubKind, ScrubReport};
 
 impl Engine {
     /// Begins a scrub, unless one is running that checks as much.

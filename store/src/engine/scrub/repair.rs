@@ -1,19 +1,19 @@
 //! Replaces a rotten file. Nothing is touched before its content is in staging, so a file of which no node has a sound
 //! copy stays as it is. The rotten bytes go to the history, if they can be read.
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::record::Body;
+use pickbox_types::stat::Stat;
+use pickbox_types::time::Time;
 use serde::de::DeserializeOwned;
 
 use super::ROTTEN_MAX;
-use crate::content_id::ContentId;
 use crate::contents::UNREADABLE;
 use crate::engine::fatal::Fatal;
 use crate::engine::scrub::evidence::WriteRisk;
 use crate::engine::state::Engine;
-use crate::folder::Stat;
 use crate::locate::LocalFile;
 use crate::placed::{LocalId, Placed};
-use crate::record::Body;
-use crate::time::Time;
 
 /// The row of the engine's table with the rotten files that wait.
 const ROTTEN_ROW: &str = "rotten";

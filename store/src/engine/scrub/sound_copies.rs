@@ -1,18 +1,20 @@
 //! Changes of rotten files. A file that was renamed over another one, or linked, needs its bytes for a proposal. They
 //! are taken from a sound copy in staging, and the file is repaired once its change is committed.
 
+use pickbox_fs::Found;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::name::Name;
+use pickbox_types::record::Body;
+use pickbox_types::stat::Stat;
+
 use super::ROTTEN_MAX;
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::whole_name;
 use crate::engine::outbound::transfers::large_content;
 use crate::engine::pending::reason::{Blocker, Wait};
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
-use crate::folder::{Found, Stat};
-use crate::name::Name;
 use crate::placed::{LocalId, Placed};
-use crate::record::Body;
 
 impl Engine {
     /// Prepares the bytes of a row for a proposal if its file is rotten, and tells why the proposal has to wait.

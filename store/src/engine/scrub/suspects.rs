@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use pickbox_types::content_id::ContentId;
+
 use super::evidence::WriteRisk;
-use crate::content_id::ContentId;
 use crate::placed::LocalId;
 
 /// The watcher is asked again after this time: it may have been too busy to take the request.

@@ -5,24 +5,24 @@
 
 use std::collections::BTreeSet;
 
+use pickbox_fs::lease::Lease;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::cuts::open::IoMode;
+use pickbox_types::observation::{Hint, Question};
+use pickbox_types::stat::Stat;
+use pickbox_types::time::Time;
+
 use super::ROTTEN_MAX;
 use super::evidence::{WriteRisk, shows_writes};
 use super::suspects::RotSuspect;
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::UNREADABLE;
 use crate::contents::live_file::is_damage;
-use crate::cuts::open::IoMode;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::wall_clock::is_long_unchanged;
 use crate::engine::ports::{Outgoing, WatchRequest};
 use crate::engine::state::Engine;
-use crate::folder::Stat;
-use crate::lease::Lease;
 use crate::locate::LocalFile;
-use crate::observation::Hint;
-use crate::observation::Question;
 use crate::placed::{LocalId, Placed};
-use crate::time::Time;
 
 /// How often the verdict waits for the events of a file that has changed again. Then it counts as edited.
 const ROUNDS_MAX: u32 = 4;

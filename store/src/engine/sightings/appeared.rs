@@ -3,18 +3,19 @@
 //! A file that was seen at a name may be new, the one that was there before, or one that was renamed. Inode numbers
 //! tell them apart; a name keeps its file when a program replaces it with a new inode.
 
+use pickbox_types::name::{DEPTH_MAX, Name, RelPath};
+use pickbox_types::observation::Hint;
+use pickbox_types::record::Body;
+use pickbox_types::stat::{Kind, Stat};
+use pickbox_types::time::Time;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::WatchRequest;
 use crate::engine::row_view::is_unchanged;
 use crate::engine::scrub::evidence::WriteRisk;
 use crate::engine::sightings::observed_entry::{ObservedEntry, was_deleted, was_directory};
 use crate::engine::state::Engine;
-use crate::folder::{Kind, Stat};
-use crate::name::{DEPTH_MAX, Name, RelPath};
-use crate::observation::Hint;
 use crate::placed::{LocalId, Placed, Seen, Tables};
-use crate::record::Body;
-use crate::time::Time;
 
 /// Where an inode comes from that is new at a name.
 #[derive(Debug)]

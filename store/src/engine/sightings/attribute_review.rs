@@ -4,8 +4,8 @@
 //! directory without a watch, and while the daemon is down. So a walk of the whole folder reads the attributes of
 //! everything that has changed since the walk before it began.
 
-use crate::folder::Stat;
-use crate::time::Time;
+use pickbox_types::stat::Stat;
+use pickbox_types::time::Time;
 
 /// The longest tick of a file system's clock.
 const TICK_SECS: i64 = 2;

@@ -6,18 +6,19 @@
 
 use std::collections::BTreeMap;
 
+use pickbox_fs::{Dir, FolderError, ReplicatedAttributes, UserAttributes};
+use pickbox_types::access_list::Lists;
+use pickbox_types::name::Name;
+use pickbox_types::record::Body;
+use pickbox_types::stat::{Kind, Stat};
 use rustix::io::Errno;
 
-use crate::access_list::Lists;
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::WatchRequest;
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::sightings::observed_entry::ObservedEntry;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Kind, ReplicatedAttributes, Stat, UserAttributes};
-use crate::name::Name;
 use crate::placed::{LocalId, Seen};
-use crate::record::Body;
 
 /// The bits of a mode that are the mask if the file has an access list.
 const GROUP_BITS: u16 = 0o070;

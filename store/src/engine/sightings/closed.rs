@@ -5,14 +5,16 @@
 //! files in it, and the mode binds the daemon too unless it is root. So the directory is opened for its owner while a
 //! file is placed in it.
 
+use pickbox_fs::{FolderError, Found};
+use pickbox_types::name::Name;
+use pickbox_types::record::{Attributes, Body, FileId};
+use pickbox_types::stat::{Kind, Stat};
+use pickbox_types::time::Time;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason};
 use crate::engine::state::Engine;
-use crate::folder::{FolderError, Found, Kind, Stat};
-use crate::name::Name;
 use crate::placed::{LocalId, Placed, Seen};
-use crate::record::{Attributes, Body, FileId};
-use crate::time::Time;
 
 /// What the owner of a directory needs to change what is in it.
 const OWNER_CHANGES: u16 = 0o300;

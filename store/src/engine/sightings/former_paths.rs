@@ -1,9 +1,10 @@
 //! Finds the directory that the watcher means when its path is outdated.
 
+use pickbox_types::name::RelPath;
+use pickbox_types::stat::Kind;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::folder::Kind;
-use crate::name::RelPath;
 use crate::placed::LocalId;
 
 /// The inode number in a sighting whose directory the watcher does not know.

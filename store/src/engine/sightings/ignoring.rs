@@ -70,16 +70,17 @@ use self::departed::Departures;
 use self::gaps::Gaps;
 use self::last_versions::LastVersions;
 pub(in crate::engine) use self::lost_pins::Lost;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::ignored::{Ignored, Rules};
+use pickbox_types::record::FileId;
+
 use self::lost_pins::PinLoss;
 use self::pins::{PinnedPaths, Pins};
 use self::rpm_names::RpmNames;
 use self::trails::{Arrivals, Trails};
 use self::untracking::Untracking;
-use crate::content_id::ContentId;
 use crate::engine::sightings::owed_walk::Walk;
-use crate::ignored::{Ignored, Rules};
 use crate::placed::LocalId;
-use crate::record::FileId;
 
 /// An ignore file of the log.
 #[derive(Clone, Debug)]

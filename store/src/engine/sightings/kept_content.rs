@@ -1,7 +1,14 @@
 //! Lets a file keep its content when it is renamed, linked or given other attributes. Reading it again would take as
 //! long as it is large, and would make an edit of any rot in it.
 
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_fs::Found;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::name::Name;
+use pickbox_types::observation::Hint;
+use pickbox_types::record::Body;
+use pickbox_types::stat::{Kind, Stat};
+use pickbox_types::time::Time;
+
 use crate::contents::UNREADABLE;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
@@ -12,12 +19,7 @@ use crate::engine::scrub::evidence::{
 };
 use crate::engine::sightings::observed_entry::ObservedEntry;
 use crate::engine::state::Engine;
-use crate::folder::{Found, Kind, Stat};
-use crate::name::Name;
-use crate::observation::Hint;
 use crate::placed::{LocalId, Placed};
-use crate::record::Body;
-use crate::time::Time;
 
 /// The content that a file keeps.
 #[derive(Clone, Copy, Debug)]

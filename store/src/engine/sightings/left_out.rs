@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use pickbox_types::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::op::Refusal;
 use rustix::io::Errno;
-
-use crate::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE};
-use crate::name::{Name, RelPath};
-use crate::op::Refusal;
 
 /// The first and the longest pause before attributes that could not be read are read again.
 const RETRY_MS_MIN: u64 = 500;

@@ -3,11 +3,12 @@
 //! The watcher is asked by path. If the directory is renamed before it looks, the path leads elsewhere: the name is
 //! then asked for again at the new path.
 
+use pickbox_types::name::{Name, RelPath};
+
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::WatchRequest;
 use crate::engine::sightings::LOOK_MS;
 use crate::engine::state::Engine;
-use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed};
 
 impl Engine {

@@ -26,15 +26,16 @@ mod tick;
 
 use std::collections::BTreeSet;
 
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::observation::Hint;
+use pickbox_types::stat::Stat;
+use pickbox_types::time::Time;
+
 use self::ignoring::IgnoreRules;
 use self::left_out::AllLeftOut;
 use self::pending_lookups::PendingLookups;
 use self::renamed_away::RenamedAway;
-use crate::folder::Stat;
-use crate::name::{Name, RelPath};
-use crate::observation::Hint;
 use crate::placed::LocalId;
-use crate::time::Time;
 
 /// Most directories in [`Sightings::given_up`]; beyond it, the folder is walked.
 pub(super) const GIVEN_UP_MAX: usize = 1024;

@@ -1,5 +1,11 @@
 //! Takes in what the watcher reports: looks at single paths, walks, and lists of directories.
 
+use pickbox_fs::{Found, ListedEntry};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::observation::{self, Hint, Observation};
+use pickbox_types::record::Body;
+use pickbox_types::rules::OpenFiles;
+use pickbox_types::stat::{Kind, Stat};
 use rustix::io::Errno;
 
 use crate::contents::live_file::is_damage;
@@ -10,12 +16,7 @@ use crate::engine::sightings::LOOK_MS;
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::sightings::observed_entry::ObservedEntry;
 use crate::engine::state::Engine;
-use crate::folder::{Found, Kind, ListedEntry, Stat};
-use crate::name::{Name, RelPath};
-use crate::observation::{self, Hint, Observation};
 use crate::placed::{LocalId, Seen, Tables};
-use crate::record::Body;
-use crate::rules::OpenFiles;
 use crate::sqlite::SideFile;
 
 impl Engine {

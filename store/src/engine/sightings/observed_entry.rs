@@ -1,10 +1,12 @@
 //! What the watcher saw at a name.
 
-use crate::content_id::ContentId;
-use crate::folder::{Kind, ReplicatedAttributes, Stat};
-use crate::observation::Hint;
+use pickbox_fs::ReplicatedAttributes;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::observation::Hint;
+use pickbox_types::record::Body;
+use pickbox_types::stat::{Kind, Stat};
+
 use crate::placed::{Placed, Seen};
-use crate::record::Body;
 
 /// A file, symlink or directory as the watcher saw it.
 #[derive(Debug)]

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::name::Name;
+use pickbox_types::name::Name;
+
 use crate::placed::LocalId;
 
 /// Names that are asked for at a time; beyond it, the folder is walked. Tests get there with fewer files.

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::content_id::ContentId;
-use crate::folder::Stat;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::stat::Stat;
 
 /// Files that are remembered. The new name of a file is examined a moment later, unless it has left the folder.
 const FILES_MAX: usize = 4_096;

@@ -1,19 +1,19 @@
 //! Compares a row with the log and queues it: to be proposed, or to be placed.
 
-use crate::content_id::INLINE_BYTES_MAX;
+use pickbox_types::content_id::INLINE_BYTES_MAX;
+use pickbox_types::ignored::is_ignore_file;
+use pickbox_types::observation::Hint;
+use pickbox_types::reconcile::{Decision, adopt_equal_parts, reconcile};
+use pickbox_types::record::Body;
+use pickbox_types::stat::Kind;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::pending::Look;
 use crate::engine::row_view::Actual;
 use crate::engine::sightings::LOOK_MS;
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
-use crate::folder::Kind;
-use crate::ignored::is_ignore_file;
-use crate::observation::Hint;
 use crate::placed::{LocalId, Placed};
-use crate::reconcile::adopt_equal_parts;
-use crate::reconcile::{Decision, reconcile};
-use crate::record::Body;
 
 impl Engine {
     /// Compares the three pictures of one row. If they differ, queues the row to be proposed, or its file to be placed.

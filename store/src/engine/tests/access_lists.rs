@@ -3,18 +3,18 @@
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
+use pickbox_fs::{Folder, ServiceHealth};
+use pickbox_types::access_list::{AccessList, Lists};
+use pickbox_types::level::Level;
+use pickbox_types::name::Name;
+use pickbox_types::requests::Answer;
 use rustix::fs::{XattrFlags, removexattr, setxattr};
 
 use super::fleet::{Fleet, rel, share};
-use crate::access_list::{AccessList, Lists};
-use crate::agreed::level::Level;
 use crate::engine::disk::access_list_scan::{AccessListScan, ScanReason};
 use crate::engine::lifecycle::engine_tables::set_meta_of;
-use crate::engine::ports::Answer;
 use crate::engine::sightings::attribute_review::AttributeReview;
 use crate::engine::sightings::attributes::AttributesUnknown;
-use crate::folder::{Folder, ServiceHealth};
-use crate::name::Name;
 use crate::placed::LocalId;
 
 pub(super) const ACCESS: &str = "system.posix_acl_access";

@@ -3,6 +3,8 @@
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, lchown, symlink};
 
+use pickbox_fs::{FakeNameService, ServiceHealth};
+use pickbox_types::owner::OwnerRule::Keep;
 use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 
 use super::access_lists::{ACCESS, DEFAULT, list};
@@ -10,8 +12,6 @@ use super::fleet::{Fleet, rel, share};
 use super::owners::fleet;
 use super::path_barriers::is_placed;
 use crate::agreed::level::NEWEST;
-use crate::folder::{FakeNameService, ServiceHealth};
-use crate::owner::OwnerRule::Keep;
 
 const ROOT: (&str, u32) = ("root", 0);
 /// Alice has the number 1000 on the first host.
@@ -41,7 +41,8 @@ fn with_files(accounts: &[(&str, u32)]) -> Option<(Fleet, FakeNameService)> {
 }
 
 fn problems(fleet: &mut Fleet) -> String {
-    crate::alarm::messages(&fleet.hosts[1].engine().store_status().unwrap().alarms).join("\n")
+    pickbox_types::alarm::messages(&fleet.hosts[1].engine().store_status().unwrap().alarms)
+        .join("\n")
 }
 
 fn start_with(fleet: &mut Fleet, accounts: &[(&str, u32)]) {

@@ -5,9 +5,10 @@ use std::io::Write;
 use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, SystemTime};
 
+use pickbox_types::level::Level;
+use pickbox_types::requests::{Answer, Query};
+
 use super::fleet::{Fleet, rel, share};
-use crate::agreed::level::Level;
-use crate::engine::ports::{Answer, Query};
 
 impl Fleet {
     /// Three hosts at the level that knows notes.

@@ -5,14 +5,15 @@ use std::process::Command as Program;
 use std::sync::mpsc::{Receiver, TryRecvError};
 
 use pickbox_raft::api::{Command, Delivery};
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::observation::{Flushed, Hint, Observation, Place, Question, Seen, Sighting};
+use pickbox_types::requests::{Answer, Query, Scope};
 
 use super::fleet::{Fleet, rel, share};
 use crate::engine::Event;
 use crate::engine::clients::flush_waits::{FLUSHES_MAX, NO_LEADER_MS};
 use crate::engine::clients::placement_waits::{ASK_AGAIN_MS, SILENT_MS, WAITS_MAX};
-use crate::engine::ports::{Answer, Query, Scope, WatchRequest};
-use crate::observation::{Flushed, Hint, Observation, Place, Question, Seen, Sighting};
+use crate::engine::ports::WatchRequest;
 
 type Answers = Receiver<Answer>;
 

@@ -3,14 +3,14 @@
 use std::fs;
 use std::sync::mpsc::Receiver;
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::files::{FileAnswer, FileChange, FileQuery, FileRefusal, Step};
+use pickbox_types::record::Body;
+use pickbox_types::requests::{Answer, Query};
 
 use super::files::{transact, write};
 use super::fleet::{Fleet, rel, share};
 use crate::engine::clients::recent_changes::WATCHES_MAX;
-use crate::engine::ports::{Answer, Query};
-use crate::files::{FileAnswer, FileChange, FileQuery, FileRefusal, Step};
-use crate::record::Body;
 
 fn changes(below: &str, after: Option<Index>) -> FileQuery {
     FileQuery::Changes { below: rel(below), after }

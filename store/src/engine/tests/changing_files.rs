@@ -4,14 +4,16 @@ use std::fs;
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::observation::{Flushed, Hint, Sighting};
+use pickbox_types::requests::{Answer, Query};
+use pickbox_types::transfers::TransferCounts;
+
 use super::fleet::{Fleet, rel, share};
-use crate::content_id::ContentId;
 use crate::contents::{AdvancingOffers, ContentCommand, ContentEvent, OfferRequest, Reading};
 use crate::engine::Event;
 use crate::engine::outbound::snapshot_offers::Sending;
-use crate::engine::ports::{Answer, Query, WatchRequest};
-use crate::observation::{Flushed, Hint, Sighting};
-use crate::transfers::TransferCounts;
+use crate::engine::ports::WatchRequest;
 
 /// An offer of the first host, with the answer that its worker will give.
 struct Taken {

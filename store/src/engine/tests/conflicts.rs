@@ -1,10 +1,11 @@
 //! Conflicts as people see and end them.
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::op::Take;
+use pickbox_types::record::Body;
+use pickbox_types::requests::{Answer, ConflictKey, ConflictPage, Query};
+
 use super::fleet::{Fleet, rel, share};
-use crate::content_id::ContentId;
-use crate::engine::ports::{Answer, ConflictKey, ConflictPage, Query};
-use crate::op::Take;
-use crate::record::Body;
 
 impl Fleet {
     fn conflicts(&mut self, at: usize) -> ConflictPage {

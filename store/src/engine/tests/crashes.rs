@@ -4,17 +4,18 @@ use std::fs;
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_fs::{NewFile, Properties};
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::observation::{Observation, Seen, Sighting};
+use pickbox_types::op::Refusal;
+use pickbox_types::requests::{Answer, ChangeKind, Query};
 
 use super::fleet::{Fleet, rel, share};
-use crate::content_id::ContentId;
 use crate::contents::{ContentCommand, ContentEvent, OfferRequest};
 use crate::engine::Event;
-use crate::engine::ports::{Answer, ChangeKind, Query, WatchRequest};
-use crate::folder::{NewFile, Properties};
-use crate::name::{Name, RelPath};
-use crate::observation::{Observation, Seen, Sighting};
-use crate::op::Refusal;
+use crate::engine::ports::WatchRequest;
 use crate::placed::{LocalId, Placed};
 use crate::syncer::SyncDone;
 
@@ -373,7 +374,7 @@ fn a_path_that_is_too_long_is_left_out_alone() {
     let new = NewFile {
         bytes: b"deep",
         properties: Properties::OURS,
-        xattrs: crate::xattr::Xattrs::NONE,
+        xattrs: pickbox_types::xattr::Xattrs::NONE,
     };
     dir.write_new(&Name::new("f".repeat(200)).unwrap(), new).unwrap();
     share(&mut fleet, 1, "beside", "goes on");

@@ -3,7 +3,9 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 
-use pickbox_raft::core::log::Content;
+use pickbox_raft_core::log::Content;
+use pickbox_types::level::Level;
+use pickbox_types::requests::{Answer, Query};
 use pickbox_types::sqlite::example_database;
 use pickbox_types::sqlite::wal::example_wal;
 use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
@@ -11,9 +13,7 @@ use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabiliti
 use super::fleet::{Fleet, rel};
 use super::needed_files::report;
 use super::writers::app;
-use crate::agreed::level::Level;
 use crate::contents::{ContentCommand, OfferRequest, Reading};
-use crate::engine::ports::{Answer, Query};
 
 /// How the first host has had its databases read so far.
 fn readings(fleet: &Fleet) -> Vec<Reading> {

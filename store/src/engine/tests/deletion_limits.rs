@@ -3,9 +3,11 @@
 use std::fmt::Write;
 use std::path::PathBuf;
 
+use pickbox_types::git_index::index_of;
+use pickbox_types::requests::{Answer, Query};
+
 use super::fleet::{Fleet, share};
-use crate::engine::ports::{Answer, HoldLine, Query};
-use crate::git_index::index_of;
+use crate::engine::ports::HoldLine;
 
 const COUNT: u64 = 150;
 

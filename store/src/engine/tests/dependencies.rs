@@ -2,9 +2,10 @@
 
 use std::fs;
 
+use pickbox_types::observation::{Hint, Observation, Sighting};
+use pickbox_types::requests::{Answer, HoldChoice, Query};
+
 use super::fleet::{Fleet, rel, share};
-use crate::engine::ports::{Answer, HoldChoice, Query};
-use crate::observation::{Hint, Observation, Sighting};
 
 /// Two hosts with a file in `private/sub`.
 fn fleet() -> Fleet {

@@ -5,11 +5,12 @@ mod order;
 mod swaps;
 mod times;
 
+use pickbox_types::level::Level;
+use pickbox_types::pattern::Pattern;
+use pickbox_types::requests::{Answer, Query};
+use pickbox_types::rules::RuleChange;
+
 use super::fleet::Fleet;
-use crate::agreed::level::Level;
-use crate::engine::ports::{Answer, Query};
-use crate::pattern::Pattern;
-use crate::rules::RuleChange;
 
 fn fleet() -> Fleet {
     let mut fleet = Fleet::of(3, Level::RULES);

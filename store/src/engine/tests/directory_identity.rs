@@ -3,9 +3,10 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 
+use pickbox_types::level::Level;
+use pickbox_types::requests::{Answer, Query};
+
 use super::fleet::{Fleet, rel, share};
-use crate::agreed::level::Level;
-use crate::engine::ports::{Answer, Query};
 
 fn mkdir(fleet: &mut Fleet, at: usize, path: &str) {
     fs::create_dir(fleet.hosts[at].path(path)).unwrap();

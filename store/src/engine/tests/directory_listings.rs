@@ -3,12 +3,12 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
+use pickbox_types::name::Name;
+use pickbox_types::observation::{Hint, Observation, Place, Seen, Sighting};
 use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
 
 use super::fleet::{Fleet, rel, share};
 use crate::engine::ports::WatchRequest;
-use crate::name::Name;
-use crate::observation::{Hint, Observation, Place, Seen, Sighting};
 
 fn left_out(fleet: &mut Fleet) -> Vec<String> {
     fleet.hosts[0].engine().sightings.left_out.iter().map(|(path, _)| path.to_string()).collect()
@@ -174,7 +174,7 @@ fn a_directory_that_has_the_number_of_one_that_is_gone_is_not_walked() {
         let mut fleet = Fleet::new(1);
         mkdir(&mut fleet, "d");
         let stat = fleet.hosts[0].engine().disk.folder.dir(&rel("d")).unwrap().stat_self().unwrap();
-        let btime = if is_the_same { stat.btime } else { crate::time::Time::default() };
+        let btime = if is_the_same { stat.btime } else { pickbox_types::time::Time::default() };
         fleet.hosts[0].engine().sightings.given_up.insert((stat.ino, btime));
         fs::rename(fleet.hosts[0].path("d"), fleet.hosts[0].path("e")).unwrap();
         let look = fleet.see_moved(0, &rel("e")).unwrap();
@@ -277,7 +277,7 @@ fn a_stale_list_deletes_nothing_when_its_check_fails() {
 
 #[test]
 fn a_renamed_directory_that_the_first_scan_cannot_list_keeps_its_files() {
-    use crate::observation::Sighting::{Listed, Unlisted, WalkDone, WalkStarted};
+    use pickbox_types::observation::Sighting::{Listed, Unlisted, WalkDone, WalkStarted};
     let mut fleet = Fleet::new(2);
     fs::create_dir(fleet.hosts[0].path("old")).unwrap();
     share(&mut fleet, 0, "old/f", "text");

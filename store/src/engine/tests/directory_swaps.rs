@@ -2,11 +2,11 @@
 
 use std::fs;
 
+use pickbox_types::name::RelPath;
+use pickbox_types::requests::{Query, Scope};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::fleet::{Fleet, Host, rel, share};
-use crate::engine::ports::{Query, Scope};
-use crate::name::RelPath;
 use crate::placed::{LocalId, Placed};
 
 /// Two directories with a file each, on two nodes.

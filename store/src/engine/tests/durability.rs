@@ -5,23 +5,22 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use pickbox_raft::api::{Delivery, Role, RoleChange};
-use pickbox_raft::core::ids::{Incarnation, NodeId, Term};
-use pickbox_raft::core::log::Content;
-use pickbox_raft::core::members::{Member, MemberRole};
+use pickbox_raft_core::ids::{Incarnation, NodeId, Term};
+use pickbox_raft_core::log::Content;
+use pickbox_raft_core::members::{Member, MemberRole};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::hasher::Hasher;
+use pickbox_types::history_rows::{HISTORY_KEPT_MS, PRUNE_ROWS_MAX};
+use pickbox_types::requests::{Answer, ChangeKind, Freshness, Piece, Query, Request, VersionLine};
 
 use super::fleet::{Fleet, Host, rel, share};
 use super::interactions::unreadable;
-use crate::content_id::ContentId;
 use crate::contents::{ContentCommand, ContentEvent, FetchForm, OfferRequest};
 use crate::engine::clock::TICK_MS;
 use crate::engine::cluster::retention_schedule::{PRUNE_EVERY_MS, PRUNE_MORE_MS};
 use crate::engine::disk::folder_identity::Standing;
-use crate::engine::ports::{
-    Answer, Availability, ChangeKind, Freshness, Piece, Query, Request, VersionLine,
-};
+use crate::engine::ports::Availability;
 use crate::engine::{CAT_PIECE_BYTES, Event};
-use crate::hasher::Hasher;
-use crate::history_rows::{HISTORY_KEPT_MS, PRUNE_ROWS_MAX};
 use crate::syncer::{SyncDone, SyncJob};
 
 /// What a checkpoint that begins now would sync.
@@ -194,7 +193,8 @@ fn an_incomplete_scan_does_not_vouch_for_what_a_power_cut_may_have_torn() {
     let mut fleet = cut_short();
     fleet.commit(1);
     while fleet.deliver(1) {}
-    fleet.sight(1, crate::observation::Sighting::WalkDone { top: rel(""), complete: false });
+    fleet
+        .sight(1, pickbox_types::observation::Sighting::WalkDone { top: rel(""), complete: false });
     let engine = fleet.hosts[1].engine();
     let file = engine.index.resolve(&rel("f")).unwrap().unwrap();
     assert!(engine.has_scanned() && engine.lacks_since(file).is_some());
@@ -209,7 +209,7 @@ fn a_failed_read_does_not_vouch_for_what_a_power_cut_may_have_torn() {
     fleet.commit(1);
     while fleet.deliver(1) {}
     unreadable(&mut fleet, 1, "f");
-    fleet.sight(1, crate::observation::Sighting::WalkDone { top: rel(""), complete: true });
+    fleet.sight(1, pickbox_types::observation::Sighting::WalkDone { top: rel(""), complete: true });
     let engine = fleet.hosts[1].engine();
     let file = engine.index.resolve(&rel("f")).unwrap().unwrap();
     assert!(engine.has_scanned() && engine.lacks_since(file).is_some());
@@ -237,7 +237,7 @@ fn rename_undone() -> Fleet {
 
 #[test]
 fn a_rename_that_a_power_cut_undid_is_recognised_after_a_scan_that_failed() {
-    use crate::observation::Sighting::{Listed, Unlisted, WalkDone, WalkStarted};
+    use pickbox_types::observation::Sighting::{Listed, Unlisted, WalkDone, WalkStarted};
     for is_walking_again in [false, true] {
         let mut fleet = rename_undone();
         fleet.sight(1, Unlisted { dir: rel(""), errno: rustix::io::Errno::ACCESS });

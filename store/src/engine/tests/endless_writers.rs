@@ -78,7 +78,7 @@ fn a_fight_with_crossing_writes_has_a_bounded_number_of_copies() {
     assert!(copies(&fleet, 0) <= most);
     assert!(fleet.hosts[0].read("f").ends_with("round 599"));
     for (at, text) in [(0, "host 0 round 599"), (1, "host 1 round 599")] {
-        let content = crate::content_id::ContentId::of(text.as_bytes());
+        let content = pickbox_types::content_id::ContentId::of(text.as_bytes());
         assert!(fleet.find_bytes(content).is_some(), "the last of host {at} is somewhere");
     }
 }

@@ -1,8 +1,9 @@
 //! Trap T19, fault 73: a node joins with a folder that is not empty.
 
+use pickbox_fs::Folder;
+
 use super::fleet::{Fleet, Way, rel, share};
 use crate::engine::ExistingFilesPolicy;
-use crate::folder::Folder;
 
 /// Three nodes; node 3 has just been let in, over a folder of its own: one file as the cluster has
 /// it, one that differs, one that is only there, one of each large.

@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 use std::process::Command as Program;
 
+use pickbox_types::observation::{Hint, Observation, Place, Seen, Sighting};
+use pickbox_types::requests::{Answer, Query};
+use pickbox_types::why::{Disk, Kind, Reason, WhyReport};
 use rustix::fs::{CWD, FileType, Mode};
 
 use super::fleet::{Fleet, rel, share};
 use crate::engine::clients::path_reports::{OTHERS_MS, WHYS_MAX};
 use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse};
-use crate::engine::ports::{Answer, Query};
-use crate::observation::{Hint, Observation, Place, Seen, Sighting};
-use crate::why::{Disk, Kind, Reason, WhyReport};
 
 fn why(fleet: &mut Fleet, at: usize, path: &str) -> WhyReport {
     let answers = fleet.ask_only(at, Query::Why(rel(path)));
@@ -112,7 +112,7 @@ fn what_is_blocked_elsewhere_is_told() {
 /// lease tells.
 #[test]
 fn what_is_left_out_or_open_is_told() {
-    crate::lease::ignore_sigio().unwrap();
+    pickbox_fs::lease::ignore_sigio().unwrap();
     let mut fleet = Fleet::new(1);
     fleet.settle();
     let saw = |path: &str, seen| {

@@ -8,13 +8,13 @@ use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixListener;
 use std::path::Path;
 
+use pickbox_types::observation::{Hint, Observation, Place, Seen, Sighting};
 use proptest::prelude::*;
 use rustix::fs::{CWD, FileType, Mode};
 use rustix::io::Errno;
 
 use super::fleet::{Fleet, rel, share};
 use super::tools::set_immutable;
-use crate::observation::{Hint, Observation, Place, Seen, Sighting};
 
 /// Everything below a directory, as bytes.
 fn paths(top: &Path) -> BTreeSet<Vec<u8>> {

@@ -2,9 +2,10 @@
 
 use std::fs;
 
+use pickbox_types::history_rows::HistoryFilter;
+
 use super::fleet::{Fleet, rel, share};
 use crate::engine::order::{ORDER_MS, WAIT_MS};
-use crate::history_rows::HistoryFilter;
 
 const PACK: &str = ".git/pack";
 

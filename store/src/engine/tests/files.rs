@@ -1,23 +1,23 @@
 //! What programs ask for by path: looks and transactions.
 
 use pickbox_raft::api::{Delivery, ProposalError as Refused};
-use pickbox_raft::core::ids::{Index, NodeId};
+use pickbox_raft_core::ids::{Index, NodeId};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::{
+    Check, DraftId, Entry, Expect, FileAnswer, FileQuery, FileRefusal, LISTING_MAX, Source, Step,
+    TRANSACTION_BYTES_MAX, Transaction,
+};
+use pickbox_types::name::Name;
+use pickbox_types::op::Refusal;
+use pickbox_types::record::Body;
+use pickbox_types::requests::{Answer, Query};
 
 use super::fleet::{Fleet, rel, share};
-use crate::content_id::ContentId;
 use crate::contents::message::OfferRefusal;
 use crate::contents::staging::LEFT_BYTES;
 use crate::contents::{ContentCommand, ContentEvent};
 use crate::engine::Event;
 use crate::engine::clients::draft_files::{DRAFT_IDLE_MS, DRAFTS_MAX};
-use crate::engine::ports::{Answer, Query};
-use crate::files::{
-    Check, DraftId, Entry, Expect, FileAnswer, FileQuery, FileRefusal, LISTING_MAX, Source, Step,
-    TRANSACTION_BYTES_MAX, Transaction,
-};
-use crate::name::Name;
-use crate::op::Refusal;
-use crate::record::Body;
 
 pub(super) fn write(path: &str, text: &str) -> Step {
     Step::Put { path: rel(path), content: Source::Bytes(text.as_bytes().to_vec()) }
@@ -141,7 +141,7 @@ fn every_folder_follows_a_transaction() {
         assert_eq!(tree.keys().collect::<Vec<_>>(), ["old", "old/f", "older", "older/f"]);
         assert_eq!((host.read("old/f"), host.read("older/f")), ("new".into(), "second".into()));
     }
-    let cat = Query::Find(crate::content_id::ContentId::of(b"first"));
+    let cat = Query::Find(pickbox_types::content_id::ContentId::of(b"first"));
     let Answer::Versions(lines) = fleet.ask(2, cat) else { panic!() };
     assert_eq!(lines[0].index, index);
     let bytes = lines[0].bytes;

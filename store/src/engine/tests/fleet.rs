@@ -6,34 +6,37 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use pickbox_fs::{Accounts, Folder, FolderError, NewFile, Properties};
 use pickbox_raft::api::{Command, Delivery, Role, RoleChange};
-use pickbox_raft::core::ids::{ClusterId, Incarnation, Index as LogIndex, NodeId, Serial, Term};
-use pickbox_raft::core::log::{Content, Entry, Payload, Proposal};
-use pickbox_raft::core::members::{Member, MemberRole, Members};
+use pickbox_raft_core::ids::{ClusterId, Incarnation, Index as LogIndex, NodeId, Serial, Term};
+use pickbox_raft_core::log::{Content, Entry, Payload, Proposal};
+use pickbox_raft_core::members::{Member, MemberRole, Members};
+use pickbox_types::breaker::HoldRule;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::ignored::{Ignored, is_ignore_file};
+use pickbox_types::level::Level;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::node_status::NodeStatus;
+use pickbox_types::observation::{Flushed, Hint, Observation, Place, Seen, Sighting};
+use pickbox_types::owner::OwnerRule;
+use pickbox_types::requests::{Answer, Freshness, Query, Request};
+use pickbox_types::stat::{Kind, Stat};
 use tempfile::TempDir;
 
-use crate::agreed::level::Level;
-use crate::breaker::HoldRule;
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
-use crate::contents::CutCopy;
 use crate::contents::history::HistoryStore;
-use crate::contents::{ContentCommand, ContentEvent, FetchForm, OfferRequest, OfferedFile};
+use crate::contents::{
+    ContentCommand, ContentEvent, CutCopy, FetchForm, OfferRequest, OfferedFile,
+};
 use crate::engine::cluster::peer_codec::encode_node_status;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::whole_name;
 use crate::engine::pending::explanation::FlushRule;
-use crate::engine::ports::{Answer, Freshness, Outgoing, Query, Request, WatchRequest};
+use crate::engine::ports::{Outgoing, WatchRequest};
 use crate::engine::state::Engine;
 use crate::engine::{
     EngineOptions, Event, ExistingFilesPolicy, FolderRule, InvariantCheck, StateDir, open_index,
     set_aside,
 };
-use crate::folder::{Accounts, Folder, FolderError, Kind, NewFile, Properties, Stat};
-use crate::ignored::{Ignored, is_ignore_file};
-use crate::name::{Name, RelPath};
-use crate::node_status::NodeStatus;
-use crate::observation::{Flushed, Hint, Observation, Place, Seen, Sighting};
-use crate::owner::OwnerRule;
 use crate::syncer::SyncDone;
 
 pub(super) struct Host {
@@ -308,10 +311,10 @@ impl Fleet {
             cluster,
             folder_rule,
             holds: host.hold_rule,
-            brake: crate::brake::BrakeRule::default(),
+            brake: pickbox_types::brake::BrakeRule::default(),
             existing_files: host.existing_files,
             owners: host.owner_rule,
-            accounts: Accounts::of_host(crate::owner::AccountMapping::ByName),
+            accounts: Accounts::of_host(pickbox_types::owner::AccountMapping::ByName),
             missing_accounts: Vec::new(),
             newest: host.newest,
         };
@@ -567,7 +570,7 @@ impl Fleet {
         let new = NewFile {
             bytes: &bytes,
             properties: Properties::OURS,
-            xattrs: crate::xattr::Xattrs::NONE,
+            xattrs: pickbox_types::xattr::Xattrs::NONE,
         };
         match self.hosts[at].engine().disk.staging.write_new(&whole_name(content), new) {
             Ok(_) | Err(FolderError::Exists(_)) => {}

@@ -4,13 +4,14 @@ use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::time::{Duration, UNIX_EPOCH};
 
+use pickbox_types::observation::{Flushed, Sighting};
+use pickbox_types::requests::{Answer, Query};
+use pickbox_types::scrub::{ScrubKind, ScrubReport};
 use rustix::fs::{XattrFlags, setxattr};
 
 use super::fleet::{Fleet, share};
 use crate::contents::ContentEvent;
-use crate::engine::ports::{Answer, Event, Query, WatchRequest};
-use crate::observation::{Flushed, Sighting};
-use crate::scrub::{ScrubKind, ScrubReport};
+use crate::engine::ports::{Event, WatchRequest};
 
 /// Whether the watcher has events for the changes that a test made.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -141,7 +142,7 @@ fn a_row_that_hides_a_difference_is_not_trusted() {
     let mut fleet = Fleet::new(2);
     share(&mut fleet, 0, "f", "text");
     setxattr(fleet.hosts[0].path("f"), "user.note", b"new", XattrFlags::empty()).unwrap();
-    let (engine, name) = (fleet.hosts[0].engine(), crate::name::Name::new("f").unwrap());
+    let (engine, name) = (fleet.hosts[0].engine(), pickbox_types::name::Name::new("f").unwrap());
     let (id, mut row) = engine.row_at(crate::placed::LocalId::ROOT, &name).unwrap().unwrap();
     row.seen.as_mut().unwrap().stat = engine.disk.folder.root().stat(&name).unwrap();
     engine.set_row(id, Some(&row)).unwrap();

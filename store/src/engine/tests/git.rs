@@ -3,11 +3,12 @@
 use std::fs::{self, File};
 use std::time::{Duration, SystemTime};
 
+use pickbox_types::git_index::index_of;
+use pickbox_types::reftable::table_of;
+use pickbox_types::requests::{Answer, Query};
+
 use super::backups::{Apart, ORDERS};
 use super::fleet::{Fleet, share};
-use crate::engine::ports::{Answer, Query};
-use crate::git_index::index_of;
-use crate::reftable::table_of;
 
 /// As git writes a file: under its lock, which is then renamed.
 fn rewrite(fleet: &Fleet, at: usize, path: &str, bytes: impl AsRef<[u8]>) {

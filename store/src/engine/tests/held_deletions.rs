@@ -3,15 +3,17 @@
 
 use std::os::unix::fs::PermissionsExt;
 
+use pickbox_types::breaker::HoldRule;
+use pickbox_types::observation::{Hint, Sighting};
+use pickbox_types::requests::{Answer, HeldFiles, HoldChoice, Query};
+use pickbox_types::series::{PAUSE_MS, WAIT_MS_MAX};
+
 use super::fleet::{Fleet, rel, share};
-use crate::breaker::HoldRule;
 use crate::engine::cluster::peer_requests::PeerResponse;
 use crate::engine::deletions::rejections::RESTORES_AWAITED_MS;
 use crate::engine::peer_message::PeerMessage;
 use crate::engine::pending::explanation::FlushRule;
-use crate::engine::ports::{Answer, HeldFiles, HoldChoice, HoldLine, Query};
-use crate::observation::{Hint, Sighting};
-use crate::series::{PAUSE_MS, WAIT_MS_MAX};
+use crate::engine::ports::HoldLine;
 
 /// Held above 4 files and a quarter.
 const RULE: HoldRule = HoldRule::Above { files: 4, percent: 25 };

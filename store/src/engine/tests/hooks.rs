@@ -1,11 +1,11 @@
 //! The reports of hooks.
 
+use pickbox_types::hook_status::{HookState, HookStatus, REPORT_EVERY_MS};
+use pickbox_types::level::Level;
+use pickbox_types::requests::{Answer, Query, Scope};
 use rustix::fs::{XattrFlags, setxattr};
 
 use super::fleet::{Fleet, rel, share};
-use crate::agreed::level::Level;
-use crate::engine::ports::{Answer, Query, Scope};
-use crate::hook_status::{HookState, HookStatus, REPORT_EVERY_MS};
 use crate::state_file::{self, Survives};
 
 fn applied(fleet: &mut Fleet) -> u64 {

@@ -9,14 +9,14 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::os::unix::net::UnixListener;
 
+use pickbox_types::level::Level;
+use pickbox_types::observation::{Hint, Observation, Sighting};
+use pickbox_types::pattern::Pattern;
+use pickbox_types::requests::{Answer, Query};
+use pickbox_types::rules::RuleChange;
 use rustix::fs::{CWD, FileType, Mode, mknodat};
 
 use super::fleet::{Fleet, rel, share};
-use crate::agreed::level::Level;
-use crate::engine::ports::{Answer, Query};
-use crate::observation::{Hint, Observation, Sighting};
-use crate::pattern::Pattern;
-use crate::rules::RuleChange;
 
 const KEY: &str = "site/config/key";
 const TOP_RULES: &str = ".pickboxignore";

@@ -1,11 +1,12 @@
 //! `.pickboxignore`: what is ignored is asleep, on every host, and nothing of it is lost.
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::Step;
+use pickbox_types::requests::{Answer, Query, Scope};
+
 use super::files::transact;
 use super::fleet::{Fleet, rel, share};
-use crate::content_id::ContentId;
 use crate::engine::Event;
-use crate::engine::ports::{Answer, Query, Scope};
-use crate::files::Step;
 
 const RULES: &str = ".pickboxignore";
 

@@ -4,18 +4,20 @@
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 
+use pickbox_types::breaker::HoldRule;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::observation::{Hint, Observation, Place, Seen, Sighting};
+use pickbox_types::op::Take;
+use pickbox_types::requests::{Answer, HoldChoice, Query};
+
 use super::fleet::{Fleet, Way, rel, share};
-use crate::breaker::HoldRule;
-use crate::content_id::ContentId;
 use crate::contents::{ContentCommand, ContentEvent};
 use crate::engine::Event;
 use crate::engine::deletions::MISSING_MS;
 use crate::engine::order::WAIT_MS;
-use crate::engine::ports::{Answer, HoldChoice, Query, WatchRequest};
+use crate::engine::ports::WatchRequest;
 use crate::engine::sightings::LOOK_MS;
-use crate::name::{Name, RelPath};
-use crate::observation::{Hint, Observation, Place, Seen, Sighting};
-use crate::op::Take;
 use crate::placed::{LocalId, Placed};
 
 fn make_pipe(path: &std::path::Path) {
@@ -360,7 +362,7 @@ fn a_deletion_outruns_the_offer_of_the_file() {
     let look = fleet.see(0, &rel("f")).unwrap();
     fleet.sight(0, look);
     let content = ContentId::of(two.as_bytes());
-    let holders = (1..=3).map(pickbox_raft::core::ids::NodeId::new).collect();
+    let holders = (1..=3).map(pickbox_raft_core::ids::NodeId::new).collect();
     let (ticket, stat, size) = (offer.ticket, offer.expect, offer.expect.size);
     fleet.give(0, Event::Content(ContentEvent::Held { ticket, content, size, stat, holders }));
     fleet.calm(0);
@@ -676,7 +678,7 @@ fn what_is_gone_does_not_take_its_name_back() {
     std::fs::create_dir(fleet.hosts[1].path("d")).unwrap();
     share(&mut fleet, 1, "d/f", "text");
     let engine = fleet.hosts[1].engine();
-    let name = crate::name::Name::new("d").unwrap();
+    let name = pickbox_types::name::Name::new("d").unwrap();
     let (live, row) = engine.row_at(LocalId::ROOT, &name).unwrap().unwrap();
     let gone = Placed { seen: None, base: None, ..row };
     let old = engine.rows.new_id();

@@ -2,26 +2,26 @@
 
 use std::fs;
 
+use pickbox_fs::Space;
 use pickbox_raft::api::{Delivery, Role, RoleChange};
-use pickbox_raft::core::ids::{NodeId, Term};
+use pickbox_raft_core::ids::{NodeId, Term};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::{FileAnswer, FileQuery, Source, Step};
+use pickbox_types::history_rows::HistoryFilter;
+use pickbox_types::history_status::HistoryStatus;
+use pickbox_types::interim::{PATCHED_BYTES_MIN, TIMES_MAX};
+use pickbox_types::level::Level;
+use pickbox_types::node_status::NodeStatus;
+use pickbox_types::past::PastQuery;
+use pickbox_types::requests::{Answer, Query};
+use pickbox_types::snapshots::SnapshotChange;
+use pickbox_types::time::Time;
 
 use super::files::{transact, write};
 use super::fleet::{Fleet, rel, share};
-use crate::agreed::level::Level;
-use crate::content_id::ContentId;
 use crate::contents::{ContentEvent, FetchFailure};
 use crate::engine::Event;
-use crate::engine::ports::{Answer, Query};
-use crate::files::{FileAnswer, FileQuery, Source, Step};
-use crate::folder::Space;
-use crate::history_rows::HistoryFilter;
-use crate::history_status::HistoryStatus;
-use crate::interim::{PATCHED_BYTES_MIN, TIMES_MAX};
 use crate::locate::Catalog;
-use crate::node_status::NodeStatus;
-use crate::past::PastQuery;
-use crate::snapshots::SnapshotChange;
-use crate::time::Time;
 
 /// A disk on which old versions get 400 KiB, and packs 200 KiB.
 const SMALL: Space = Space { total: 4_096_000, free: 1 << 40, total_files: 0, free_files: 0 };
@@ -92,7 +92,7 @@ impl Fleet {
         self.change_snapshots(SnapshotChange::Delete("s".parse().unwrap()));
     }
 
-    fn read_version(&mut self, path: &str, index: pickbox_raft::core::ids::Index) -> String {
+    fn read_version(&mut self, path: &str, index: pickbox_raft_core::ids::Index) -> String {
         match self.ask(0, Query::Cat { path: rel(path), index, offset: 0 }) {
             Answer::Piece(piece) => String::from_utf8(piece.data).unwrap(),
             other => panic!("{other:?}"),

@@ -1,14 +1,14 @@
 //! The log and the old versions for a member that is away.
 
 use pickbox_raft::api::{Command, Release};
-use pickbox_raft::core::log::{Content, Payload};
+use pickbox_raft_core::log::{Content, Payload};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::level::Level;
+use pickbox_types::problem_kind::ProblemKind;
 
 use super::fleet::{Fleet, share};
-use crate::agreed::level::Level;
 use crate::agreed::payload;
-use crate::content_id::ContentId;
 use crate::engine::lifecycle::catchup::sender::HELD_LOG_BYTES_MAX;
-use crate::problem_kind::ProblemKind;
 
 /// The second host misses one edit.
 fn with_one_away() -> Fleet {

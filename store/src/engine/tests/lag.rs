@@ -1,12 +1,12 @@
 //! How far the data of a service is behind.
 
+use pickbox_types::observation::Sighting;
+use pickbox_types::pattern::Pattern;
+use pickbox_types::requests::{Answer, Query};
+use pickbox_types::rules::RuleChange;
 use pickbox_types::service_lag::ServiceProgress;
 
 use super::fleet::{Fleet, rel};
-use crate::engine::ports::{Answer, Query};
-use crate::observation::Sighting;
-use crate::pattern::Pattern;
-use crate::rules::RuleChange;
 
 /// Two hosts. The first one runs a service in `app`.
 fn service() -> Fleet {

@@ -4,8 +4,9 @@ use std::fs;
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 
+use pickbox_types::level::Level;
+
 use super::fleet::{Fleet, Host, share};
-use crate::agreed::level::Level;
 
 fn make_directory(host: &Host, path: &str, mode: u32) {
     fs::create_dir(host.path(path)).unwrap();

@@ -1,14 +1,14 @@
 //! Locks of programs, over clients, leaders and time.
 
 use pickbox_raft::api::{Delivery, Role, RoleChange};
-use pickbox_raft::core::ids::{Index, NodeId, Term};
+use pickbox_raft_core::ids::{Index, NodeId, Term};
+use pickbox_types::files::{FileAnswer, FileQuery, FileRefusal, Transaction};
+use pickbox_types::op::Refusal;
+use pickbox_types::requests::{Answer, Query};
 
 use super::files::{transact, write};
 use super::fleet::{Fleet, rel, share};
 use crate::engine::Event;
-use crate::engine::ports::{Answer, Query};
-use crate::files::{FileAnswer, FileQuery, FileRefusal, Transaction};
-use crate::op::Refusal;
 
 const TTL_MS: u64 = 600_000;
 

@@ -1,9 +1,10 @@
 //! How much the watcher is asked to look at.
 
+use pickbox_types::name::RelPath;
+
 use super::fleet::{Fleet, rel};
 use crate::engine::ports::WatchRequest;
 use crate::engine::sightings::pending_lookups::LOOKUPS_MAX;
-use crate::name::RelPath;
 
 /// More files than the engine asks for at a time.
 const FILES: usize = LOOKUPS_MAX + 50;

@@ -3,12 +3,12 @@
 use std::fs;
 use std::sync::Arc;
 
-use pickbox_raft::core::ids::{Fingerprint, NodeId};
+use pickbox_raft_core::ids::{Fingerprint, NodeId};
+use pickbox_types::level::Level;
+use pickbox_types::mirrors::{MirrorChange, MirrorQuery, MirrorRefusal, MirrorReport, MirrorToken};
+use pickbox_types::requests::{Answer, Query};
 
 use super::fleet::{Fleet, rel, share};
-use crate::agreed::level::Level;
-use crate::engine::ports::{Answer, Query};
-use crate::mirrors::{MirrorChange, MirrorQuery, MirrorRefusal, MirrorReport, MirrorToken};
 
 const KEY: Fingerprint = Fingerprint([9; 32]);
 

@@ -2,11 +2,11 @@
 
 use std::fs;
 
+use pickbox_types::name::Name;
+use pickbox_types::observation::{Hint, Observation, Sighting};
 use rustix::fs::{CWD, FileType, Mode};
 
 use super::fleet::{Fleet, rel, share};
-use crate::name::Name;
-use crate::observation::{Hint, Observation, Sighting};
 use crate::placed::{LocalId, Placed};
 
 /// One node makes a file of a directory while another puts something into it: both are kept, and nothing

@@ -3,15 +3,15 @@
 use std::fs;
 
 use pickbox_types::moment_scope::MomentScope;
+use pickbox_types::observation::{CopyMoment, Hint, Observation, Seen, Sighting};
+use pickbox_types::problem_kind::ProblemKind;
+use pickbox_types::requests::{Answer, Query};
 use pickbox_types::sqlite::example_database;
 
 use super::fleet::{Fleet, rel};
 use super::writers::app;
 use crate::contents::{ContentCommand, ContentEvent, Reading};
 use crate::engine::Event;
-use crate::engine::ports::{Answer, Query};
-use crate::observation::{CopyMoment, Hint, Observation, Seen, Sighting};
-use crate::problem_kind::ProblemKind;
 
 /// A writer that has begun to copy `app/db`.
 fn copying() -> Fleet {

@@ -1,11 +1,12 @@
 //! Contents that no member has any more: nobody waits for them for ever, and nothing that is somewhere is given up.
 
+use pickbox_types::breaker::HoldRule;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::requests::{Answer, HoldChoice, Query};
+
 use super::fleet::{Fleet, share};
-use crate::breaker::HoldRule;
-use crate::content_id::ContentId;
 use crate::contents::{ContentEvent, FetchFailure};
 use crate::engine::Event;
-use crate::engine::ports::{Answer, HoldChoice, Query};
 
 const TEXTS: [&str; 2] = ["one", "two"];
 
@@ -96,7 +97,7 @@ fn a_member_that_is_away_is_waited_for() {
     fleet.start(2);
     let staging = fleet.hosts[2].state().join("staging/k");
     std::fs::write(staging, "one").unwrap();
-    let kept = crate::name::Name::new("k").unwrap();
+    let kept = pickbox_types::name::Name::new("k").unwrap();
     fleet.hosts[2].engine().keep_in_history(&kept, ContentId::of(b"one"));
     fleet.settle();
     fleet.pass_all(30_000);

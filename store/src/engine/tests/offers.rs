@@ -4,16 +4,17 @@
 use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use pickbox_raft::api::{Delivery, ProposalError};
+use pickbox_raft_core::ids::{Incarnation, Index, NodeId};
+use pickbox_types::content_id::ContentId;
+
 use super::fleet::{Fleet, rel, share};
-use crate::content_id::ContentId;
 use crate::contents::message::OfferId;
 use crate::contents::{ContentCommand, ContentEvent, EndedOffer, Ticket};
 use crate::engine::Event;
 use crate::engine::inbound::staged::{staged_file_name, whole_name};
 use crate::engine::inbound::wait_reason::WaitReason;
 use crate::locate::Catalog;
-use pickbox_raft::api::{Delivery, ProposalError};
-use pickbox_raft::core::ids::{Incarnation, Index, NodeId};
 
 fn large(word: &str) -> String {
     word.repeat(20_000)

@@ -5,16 +5,17 @@ use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::Duration;
 
+use pickbox_types::level::Level;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::observation::{Observation, Seen, Sighting};
+use pickbox_types::requests::{Answer, Query, Scope};
 use rustix::io::Errno;
 
 use super::fleet::{Fleet, rel, share};
 use super::tools::copy_tree;
-use crate::agreed::level::Level;
 use crate::engine::fatal::Fatal;
-use crate::engine::ports::{Answer, Query, Scope, WatchRequest};
+use crate::engine::ports::WatchRequest;
 use crate::engine::{Event, FolderRule};
-use crate::name::{Name, RelPath};
-use crate::observation::{Observation, Seen, Sighting};
 
 /// Longer than a tick of the clock that gives files their times.
 const CLOCK_TICK: Duration = Duration::from_millis(20);

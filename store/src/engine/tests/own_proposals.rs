@@ -3,9 +3,9 @@
 use std::fs;
 
 use pickbox_raft::api::{Delivery, ProposalError};
+use pickbox_types::level::Level;
 
 use super::fleet::{Fleet, share};
-use crate::agreed::level::Level;
 use crate::engine::Event;
 
 /// How the second host learns of its change.

@@ -4,11 +4,12 @@
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, lchown, symlink};
 
+use pickbox_fs::{Accounts, FakeNameService, ServiceHealth};
+use pickbox_types::owner::OwnerRule;
+use pickbox_types::owner::OwnerRule::{Keep, Own};
+use pickbox_types::requests::{Answer, Query};
+
 use super::fleet::{Fleet, Way, rel, share};
-use crate::engine::ports::{Answer, Query};
-use crate::folder::{Accounts, FakeNameService, ServiceHealth};
-use crate::owner::OwnerRule;
-use crate::owner::OwnerRule::{Keep, Own};
 
 /// Hosts by these rules; the first two call alice 1000 and 2000. `None` without root.
 pub(super) fn fleet(rules: &[OwnerRule]) -> Option<Fleet> {

@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
+use pickbox_types::content_id::ContentId;
 use proptest::prelude::*;
 
 use super::fleet::{Fleet, share};
-use crate::content_id::ContentId;
 
 /// What the users of one host do in one round.
 #[derive(Clone, Debug)]

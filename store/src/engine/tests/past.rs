@@ -2,14 +2,16 @@
 
 use std::fs;
 
+use pickbox_raft_core::ids::Index;
+use pickbox_types::files::FileQuery;
+use pickbox_types::history_rows::HISTORY_KEPT_MS;
+use pickbox_types::level::Level;
+use pickbox_types::past::PastQuery;
+use pickbox_types::requests::{Answer, Query};
+use pickbox_types::snapshots::SnapshotChange;
+
 use super::durability::{forget, lead};
 use super::fleet::{Fleet, rel, share};
-use crate::agreed::level::Level;
-use crate::engine::ports::{Answer, Query};
-use crate::files::{FileQuery, Index};
-use crate::history_rows::HISTORY_KEPT_MS;
-use crate::past::PastQuery;
-use crate::snapshots::SnapshotChange;
 
 const HOUR_MS: u64 = 60 * 60 * 1_000;
 

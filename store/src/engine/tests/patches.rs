@@ -4,12 +4,13 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
+use pickbox_types::name::Name;
+
 use super::fleet::{Fleet, rel};
 use super::needed_files::report;
 use super::writers::app;
 use crate::contents::{ContentCommand, ContentEvent};
 use crate::engine::Event;
-use crate::name::Name;
 use crate::patches::Hold;
 use crate::patches::tests::tree_id;
 

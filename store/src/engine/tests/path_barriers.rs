@@ -3,13 +3,13 @@
 use std::fs;
 use std::process::Command as Program;
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::observation::{Flushed, Hint, Observation, Place, Question, Seen, Sighting};
+use pickbox_types::requests::{Answer, Query, Scope};
 
 use super::fleet::{Fleet, rel, share};
 use crate::engine::cluster::peer_requests::{PeerRequest, QUESTIONS_VERSION};
 use crate::engine::peer_message::PeerMessage;
-use crate::engine::ports::{Answer, Query, Scope};
-use crate::observation::{Flushed, Hint, Observation, Place, Question, Seen, Sighting};
 
 /// The answer that a wait for the latest change in all folders gets at once.
 fn wait(fleet: &mut Fleet, at: usize, below: &str) -> Option<Answer> {

@@ -3,20 +3,21 @@
 use std::collections::VecDeque;
 use std::sync::mpsc::Receiver;
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::alarm::Alarm;
+use pickbox_types::node_status::{NodeStatus, OverdueWork, WorkKind};
+use pickbox_types::problem_kind::ProblemKind;
+use pickbox_types::requests::{Answer, PeerReport, Query, Scope};
+use pickbox_types::transfers::{Direction, TransferCounts};
 
 use super::fleet::{Fleet, rel, share};
-use crate::alarm::Alarm;
 use crate::contents::{AdvancingOffers, ContentEvent, Ticket, TransferProgress};
 use crate::engine::cluster::latency_tracker::{FOLLOW_EVERY_MS, GIVE_UP_MS};
 use crate::engine::cluster::peer_status_cache::{
     ANSWER_MS, ASK_AGAIN_MS, FRESH_MS, STATUS_REQUESTS_MAX,
 };
 use crate::engine::cluster::stall_detector::{LATE_MS, SAMPLE_MS};
-use crate::engine::ports::{Answer, Event, PeerReport, Query, Scope, StoreStatus};
-use crate::node_status::{NodeStatus, OverdueWork, WorkKind};
-use crate::problem_kind::ProblemKind;
-use crate::transfers::{Direction, TransferCounts};
+use crate::engine::ports::{Event, StoreStatus};
 
 fn look(answers: &Receiver<Answer>) -> (StoreStatus, Vec<PeerReport>) {
     match answers.try_recv() {

@@ -4,11 +4,13 @@ use std::fs::{self, Permissions};
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 
+use pickbox_types::requests::{Answer, Query, Scope};
+use pickbox_types::why::{PendingWork, Reason};
+
 use super::fleet::{Fleet, rel, share};
 use crate::engine::pending::Headway;
 use crate::engine::pending::repeats::{REPEATS_MAX, REST_MS};
-use crate::engine::ports::{Answer, Query, Scope, StoreStatus};
-use crate::why::{PendingWork, Reason};
+use crate::engine::ports::StoreStatus;
 
 fn status(fleet: &mut Fleet, at: usize) -> StoreStatus {
     fleet.hosts[at].engine().store_status().unwrap()
@@ -79,7 +81,7 @@ fn status_and_why_both_name_the_rate_limit() {
 /// A file that stays in quarantine, because a program writes to it or may do so, has left the folder all the same.
 #[test]
 fn a_deleted_file_that_stays_in_quarantine_counts_as_placed() {
-    crate::lease::ignore_sigio().unwrap();
+    pickbox_fs::lease::ignore_sigio().unwrap();
     let mut fleet = Fleet::new(2);
     share(&mut fleet, 0, "f", "text");
     let mut writer = fs::File::options().append(true).open(fleet.hosts[1].path("f")).unwrap();

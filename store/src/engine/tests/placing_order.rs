@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::symlink;
 
+use pickbox_types::content_id::ContentId;
 use proptest::prelude::*;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::fleet::{Fleet, end};
-use crate::content_id::ContentId;
 
 /// One thing that a user does at one path or two.
 #[derive(Clone, Copy, Debug)]

@@ -2,15 +2,15 @@
 
 use std::fs;
 
+use pickbox_fs::UNFINISHED_FILE;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::level::Level;
+use pickbox_types::name::Name;
+use pickbox_types::record::Body;
 use rustix::fs::{CWD, FileType, Mode};
 
 use super::fleet::{Fleet, rel, share};
-use crate::agreed::level::Level;
-use crate::content_id::ContentId;
-use crate::folder::UNFINISHED_FILE;
-use crate::name::Name;
 use crate::placed::LocalId;
-use crate::record::Body;
 
 /// A file waits in quarantine for its name, and the log deletes it behind the back of a run that is
 /// killed: the next run does not leave it there.

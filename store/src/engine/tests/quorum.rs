@@ -2,11 +2,11 @@
 
 use std::sync::mpsc::TryRecvError;
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::requests::{Answer, Query};
 
 use super::fleet::{Fleet, rel};
 use crate::engine::cluster::leader_state::REFUSED_AFTER_MS;
-use crate::engine::ports::{Answer, Query};
 
 fn put(path: &str) -> Query {
     Query::Put { path: rel(path), data: path.as_bytes().to_vec() }

@@ -7,10 +7,11 @@ use std::io::{Read, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::Path;
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::ignored::IGNORE_FILE;
+use pickbox_types::level::Level;
+
 use super::fleet::{Fleet, Way, end, rel, share};
-use crate::agreed::level::Level;
-use crate::content_id::ContentId;
-use crate::ignored::IGNORE_FILE;
 
 /// Small enough a world that everything collides.
 const NAMES: [&str; 4] = ["a", "b", "c", "d"];

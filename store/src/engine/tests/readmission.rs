@@ -3,16 +3,15 @@
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::level::Level;
+use pickbox_types::requests::{Answer, Query};
 use rustix::fs::XattrFlags;
 
 use super::fleet::{Fleet, Way, rel, share};
-use crate::agreed::level::Level;
-use crate::content_id::ContentId;
 use crate::contents::ContentCommand;
-use crate::engine::LOST_AND_FOUND;
 use crate::engine::fatal::Fatal;
-use crate::engine::ports::{Answer, Query};
-use crate::engine::{FolderMismatch, FolderRule};
+use crate::engine::{FolderMismatch, FolderRule, LOST_AND_FOUND};
 
 const WAYS: [Way; 2] = [Way::Log, Way::State];
 

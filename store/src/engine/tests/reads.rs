@@ -3,13 +3,13 @@
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
 use pickbox_raft::api::{Command, Delivery};
-use pickbox_raft::core::ids::{Index as LogIndex, ReadId};
+use pickbox_raft_core::ids::{Index as LogIndex, ReadId};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::requests::{Answer, Freshness, Query, Request};
 
 use super::fleet::{Fleet, rel, share};
-use crate::content_id::ContentId;
 use crate::engine::Event;
 use crate::engine::clients::read_queue::{READ_MS, READS_MAX};
-use crate::engine::ports::{Answer, Freshness, Query, Request};
 
 type Answers = Receiver<Answer>;
 

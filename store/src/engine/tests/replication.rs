@@ -4,11 +4,13 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::owner::OwnerRule;
+use pickbox_types::requests::{Answer, Query};
+
 use super::fleet::{Fleet, rel, share};
-use crate::content_id::ContentId;
 use crate::engine::disk::folder_identity::Standing;
-use crate::engine::ports::{Answer, Query, WatchRequest};
-use crate::owner::OwnerRule;
+use crate::engine::ports::WatchRequest;
 
 #[test]
 fn a_new_file_appears_on_every_host() {

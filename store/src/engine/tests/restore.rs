@@ -3,17 +3,19 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 
+use pickbox_raft_core::ids::Index;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::files::{FileAnswer, FileQuery, FileRefusal, PastVersion, Source, Step};
+use pickbox_types::history_rows::Reason;
+use pickbox_types::level::Level;
+use pickbox_types::name::RelPath;
+use pickbox_types::requests::{Answer, Query};
+use pickbox_types::restoring::{FileData, StateHash};
+
 use super::files::transact;
 use super::fleet::{Fleet, rel, share};
-use crate::agreed::level::Level;
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::{ContentEvent, FetchFailure};
 use crate::engine::Event;
-use crate::engine::ports::{Answer, Query};
-use crate::files::{FileAnswer, FileQuery, FileRefusal, Index, PastVersion, Source, Step};
-use crate::history_rows::Reason;
-use crate::name::RelPath;
-use crate::restoring::{FileData, StateHash};
 
 fn back(path: &str, version: Index) -> Step {
     Step::Put { path: rel(path), content: Source::Version(rel(path), version) }

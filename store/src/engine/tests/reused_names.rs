@@ -2,14 +2,14 @@
 
 use std::fs;
 
+use pickbox_types::observation::{CopyMoment, Hint, Observation, Sighting};
 use pickbox_types::pattern::Pattern;
+use pickbox_types::requests::{Answer, Query};
+use pickbox_types::rules::RuleChange;
 
 use super::fleet::{Fleet, rel};
 use super::needed_files::{begin_copy, copy_arrives, pass_moment, report};
 use super::writers::app;
-use crate::engine::ports::{Answer, Query};
-use crate::observation::{CopyMoment, Hint, Observation, Sighting};
-use crate::rules::RuleChange;
 
 /// The host of a service that has sent `app/f`.
 pub(super) fn service() -> Fleet {

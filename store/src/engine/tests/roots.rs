@@ -2,16 +2,16 @@
 
 use std::path::PathBuf;
 
-use pickbox_raft::core::ids::{ClusterId, NodeId};
+use pickbox_fs::Folder;
+use pickbox_fs::simulated::FileSystem;
+use pickbox_raft_core::ids::{ClusterId, NodeId};
+use pickbox_types::observation::Sighting;
 use rustix::io::Errno;
 
 use super::fleet::Fleet;
 use crate::engine::disk::folder_identity::{self, FolderOptions, FolderOwner, Standing};
 use crate::engine::fatal::Fatal;
 use crate::engine::{ExistingFilesPolicy, FolderMismatch, FolderRule, StateDir, open_index};
-use crate::folder::Folder;
-use crate::folder::simulated::FileSystem;
-use crate::observation::Sighting;
 
 fn fleet_with_files() -> Fleet {
     let mut fleet = Fleet::new(3);

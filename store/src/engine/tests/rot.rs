@@ -5,16 +5,18 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::Name;
+use pickbox_types::observation::{Flushed, Hint, Observation, Seen, Sighting};
+use pickbox_types::record::Body;
+use pickbox_types::requests::{Answer, Query};
+use pickbox_types::scrub::{ScrubKind, ScrubReport};
+
 use super::fleet::{Fleet, rel, share};
-use crate::content_id::ContentId;
 use crate::contents::{ContentCommand, ContentEvent, FetchFailure, UNREADABLE};
-use crate::engine::ports::{Answer, Event, Query, WatchRequest};
+use crate::engine::ports::{Event, WatchRequest};
 use crate::locate::LocalFile;
-use crate::name::Name;
-use crate::observation::{Flushed, Hint, Observation, Seen, Sighting};
 use crate::placed::LocalId;
-use crate::record::Body;
-use crate::scrub::{ScrubKind, ScrubReport};
 
 const RENAMED: Hint = Hint::MOVED_HERE.with(Hint::PAIRED);
 

@@ -2,14 +2,16 @@
 
 use std::fs;
 
+use pickbox_types::breaker::HoldRule;
+use pickbox_types::requests::{Answer, Query};
+
 use super::fleet::{Fleet, rel, share};
 use super::needed_files::{begin_copy, pass_moment, report};
 use super::reused_names::service;
 use super::writers::app;
-use crate::breaker::HoldRule;
 use crate::contents::{ContentCommand, ContentEvent};
 use crate::engine::Event;
-use crate::engine::ports::{Answer, Query, WatchRequest};
+use crate::engine::ports::WatchRequest;
 
 fn flush(path: &str) -> Query {
     Query::Flush { below: rel(path), timeout_ms: 600_000 }

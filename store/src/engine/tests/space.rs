@@ -1,14 +1,14 @@
 //! Trap T21: a full disk.
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::requests::{Answer, Query};
 
 use super::fleet::{Fleet, rel};
 use super::tools::set_immutable;
-use crate::content_id::ContentId;
 use crate::contents::message::OfferRefusal;
 use crate::contents::{ContentEvent, FetchFailure, Ticket};
 use crate::engine::Event;
-use crate::engine::ports::{Answer, Query};
 
 fn shared(fleet: &mut Fleet, path: &str) {
     fleet.hosts[0].write(path, path);

@@ -3,18 +3,18 @@
 use std::collections::VecDeque;
 
 use pickbox_raft::api::{Command, Delivery};
-use pickbox_raft::core::ids::{LogPosition, Term};
-use pickbox_raft::core::log::Content;
+use pickbox_raft_core::ids::{LogPosition, Term};
+use pickbox_raft_core::log::Content;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::requests::{Answer, Query};
 
 use super::fleet::{Fleet, Letter, rel, share};
-use crate::content_id::ContentId;
 use crate::contents::{ContentCommand, FetchForm};
 use crate::engine::Event;
 use crate::engine::lifecycle::catchup::sender::{
     HELD_LOG_BYTES_MAX, PAGES_PER_TICK_MAX, SNAPSHOT_IDLE_MS,
 };
 use crate::engine::peer_message::PeerMessage;
-use crate::engine::ports::{Answer, Query};
 
 /// Small pages, so that a small namespace has many.
 const PAGE_BYTES: usize = 150;

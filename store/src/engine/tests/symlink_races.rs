@@ -7,12 +7,12 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use pickbox_fs::{Folder, NewFile, Properties};
+use pickbox_types::name::{Name, RelPath};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
 use super::fleet::Fleet;
-use crate::folder::{Folder, NewFile, Properties};
-use crate::name::{Name, RelPath};
 
 /// Where a link leads, and what a daemon must never read.
 const SECRET: &str = "nobody's business";
@@ -119,7 +119,7 @@ fn a_swapped_directory_leads_nowhere() {
             let new = NewFile {
                 bytes: b"ours",
                 properties: Properties::OURS,
-                xattrs: crate::xattr::Xattrs::NONE,
+                xattrs: pickbox_types::xattr::Xattrs::NONE,
             };
             if let Ok((_, Some(bytes))) = dir.read_small(&f, 1000) {
                 assert_eq!(bytes, b"ours", "something else was read");

@@ -1,18 +1,19 @@
 //! Members of several versions, and a log that needs a later one than this.
 
 use pickbox_raft::api::Command;
-use pickbox_raft::core::ids::{Incarnation, NodeId, Serial};
-use pickbox_raft::core::log::{Content, Payload, Proposal};
+use pickbox_raft_core::ids::{Incarnation, NodeId, Serial};
+use pickbox_raft_core::log::{Content, Payload, Proposal};
+use pickbox_types::level::Level;
+use pickbox_types::op::{Change, Op};
+use pickbox_types::requests::{Answer, Query};
 
 use super::fleet::{Fleet, rel, share};
-use crate::agreed::level::{self, Level};
+use crate::agreed::level;
 use crate::agreed::payload::{self, VERSIONED_FORMAT};
 use crate::engine::cluster::founding_mark;
 use crate::engine::cluster::peer_status_cache::ANSWER_MS;
 use crate::engine::disk::state_dir::StateDir;
-use crate::engine::ports::{Answer, Query};
 use crate::engine::state::Engine;
-use crate::op::{Change, Op};
 
 /// An entry as version 7.1.2 would write it.
 fn append_later(fleet: &mut Fleet) {

@@ -3,13 +3,14 @@
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
+use pickbox_types::level::Level;
+use pickbox_types::observation::{Hint, Observation, Sighting};
+use pickbox_types::pattern::Pattern;
+use pickbox_types::requests::{Answer, Query};
+use pickbox_types::rules::RuleChange;
+
 use super::durability::cut_power;
 use super::fleet::{Fleet, rel, share};
-use crate::agreed::level::Level;
-use crate::engine::ports::{Answer, Query};
-use crate::observation::{Hint, Observation, Sighting};
-use crate::pattern::Pattern;
-use crate::rules::RuleChange;
 
 /// Two hosts with the file `app/f`, whose writer is the first one.
 pub(super) fn app(text: &str) -> Fleet {

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
+use pickbox_types::observation::{Hint, Observation, Seen, Sighting};
+use pickbox_types::requests::{Answer, Query};
 use rustix::fs::{
     CWD, FileType, Mode, RenameFlags, XattrFlags, getxattr, listxattr, mknodat, removexattr,
     renameat_with, setxattr,
@@ -12,8 +14,6 @@ use rustix::fs::{
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
 use super::fleet::{Fleet, rel, share};
-use crate::engine::ports::{Answer, Query};
-use crate::observation::{Hint, Observation, Seen, Sighting};
 
 impl Fleet {
     fn attach(&mut self, at: usize, path: &str, name: &str, value: &[u8]) {

@@ -10,12 +10,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::content_id::ContentId;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::RelPath;
+use pickbox_types::observation::Question;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::pending::explanation::FlushRule;
 use crate::engine::state::Engine;
-use crate::name::RelPath;
-use crate::observation::Question;
 use crate::placed::{LocalId, Placed};
 
 /// What a round waits for.

@@ -3,15 +3,15 @@
 //! Links, mounts and ignored paths leave nothing pending, so a flush and a wait would pass them. A service there would
 //! seem to have standbys, and start on one of them without its data.
 
+use pickbox_fs::FolderError;
+use pickbox_types::alarm::Alarm;
+use pickbox_types::name::RelPath;
+use pickbox_types::problem_kind::ProblemKind;
+use pickbox_types::writers::Unreplicated;
 use rustix::io::Errno;
 
-use crate::alarm::Alarm;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::folder::FolderError;
-use crate::name::RelPath;
-use crate::problem_kind::ProblemKind;
-use crate::writers::Unreplicated;
 
 impl Engine {
     /// Why the other hosts would not get what is written to a directory here. It need not exist yet.

@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 
 use crossbeam_channel::{Receiver, TryRecvError, bounded};
+use pickbox_raft_core::ids::Index;
+use pickbox_types::name::RelPath;
+use pickbox_types::requests::{Answer, Freshness, Query, Request};
+use pickbox_types::services::{ServiceAction, ServiceChange, TurnReport};
 
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::files::Index;
-use crate::name::RelPath;
-use crate::requests::{Answer, Freshness, Query, Request};
-use crate::services::{ServiceAction, ServiceChange, TurnReport};
 
 /// The timeout of one flush.
 const FLUSH_MS: u64 = 30_000;

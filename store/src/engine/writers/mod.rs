@@ -23,13 +23,14 @@ use self::needed_files::NeededFiles;
 use self::reused_names::ReusedNames;
 use self::set_aside::OpenSet;
 pub(super) use self::set_aside::{directory, keep, names, remove_tree};
+use pickbox_types::name::RelPath;
+use pickbox_types::record::FileId;
+use pickbox_types::writers::{Fence, Fences, Reach};
+
 use crate::engine::cuts::CutEvent;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::name::RelPath;
 use crate::placed::LocalId;
-use crate::record::FileId;
-use crate::writers::{Fence, Fences, Reach};
 
 /// The directories that have a writer, as this node sees them.
 #[derive(Debug, Default)]

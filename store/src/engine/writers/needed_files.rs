@@ -6,14 +6,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pickbox_types::alarm::Alarm;
+use pickbox_types::name::RelPath;
+use pickbox_types::observation::{CopyMoment, Observation, Seen};
+use pickbox_types::problem_kind::ProblemKind;
+
 use super::reused_names::AtName;
-use crate::alarm::Alarm;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::name::RelPath;
-use crate::observation::{CopyMoment, Observation, Seen};
 use crate::placed::{LocalId, Placed};
-use crate::problem_kind::ProblemKind;
 
 /// How long a file lingers before a new copy seems quicker. The time for which copies were spoiled is added.
 const LINGER_MS: u64 = 10_000;

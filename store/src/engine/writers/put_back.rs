@@ -3,22 +3,22 @@
 //! The changed file is kept first. Then its row gets a base that equals the disk, so the comparison finds the log ahead,
 //! and placing does the rest with all its care for open files and databases.
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_fs::Found;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::name::{DEPTH_MAX, RelPath};
+use pickbox_types::reconcile::{Base, Decision, Part};
+use pickbox_types::record::{Body, FileId};
+use pickbox_types::requests::Answer;
 use pickbox_types::sqlite::state::Programs;
+use pickbox_types::writers::{Fence, Reach};
 
 use super::set_aside::KEPT_WHEN_CLOSED;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
-use crate::engine::ports::Answer;
 use crate::engine::sightings::LOOK_MS;
 use crate::engine::state::Engine;
-use crate::folder::Found;
-use crate::name::{DEPTH_MAX, RelPath};
 use crate::placed::{LocalId, Placed};
-use crate::reconcile::{Base, Decision, Part};
-use crate::record::{Body, FileId};
 use crate::sqlite::placing::recover;
-use crate::writers::{Fence, Reach};
 
 /// An id that the log never gives. A file with such a base counts as deleted there.
 fn never_logged(row: LocalId) -> FileId {

@@ -7,12 +7,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pickbox_types::ignored::is_ignore_file;
+use pickbox_types::name::Name;
+use pickbox_types::observation::Hint;
+use pickbox_types::stat::Kind;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::folder::Kind;
-use crate::ignored::is_ignore_file;
-use crate::name::Name;
-use crate::observation::Hint;
 use crate::placed::{LocalId, Placed};
 
 /// What the last look found at the name of a row that still shows a deleted file.

@@ -1,12 +1,13 @@
 //! The requests that read and change the records of the services.
 
+use pickbox_types::op::Op;
+use pickbox_types::requests::{Answer, Query, Request};
+use pickbox_types::rules::RuleRefusal;
+use pickbox_types::services::{ServiceAction, ServiceChange, ServiceRefusal};
+
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::api_write::ApiWrite;
 use crate::engine::state::Engine;
-use crate::op::Op;
-use crate::requests::{Answer, Query, Request};
-use crate::rules::RuleRefusal;
-use crate::services::{ServiceAction, ServiceChange, ServiceRefusal};
 
 impl Engine {
     /// Accepts a change. A refusal for the level needs a fresh read, since another node may just have raised it.

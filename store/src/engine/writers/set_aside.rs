@@ -5,19 +5,20 @@
 
 use std::path::PathBuf;
 
+use pickbox_fs::{Dir, File, FolderError, Found};
+use pickbox_types::alarm::Alarm;
+use pickbox_types::name::{DEPTH_MAX, Name, RelPath};
+use pickbox_types::problem_kind::ProblemKind;
+use pickbox_types::services::{LostAction, LostRequest};
+use pickbox_types::stat::Kind;
+use pickbox_types::time::time_name;
 use rustix::io::Errno;
 
-use crate::alarm::Alarm;
 use crate::contents::live_file::copy;
 use crate::engine::disk::state_dir::DISCARDED;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, File, FolderError, Found, Kind};
-use crate::name::{DEPTH_MAX, Name, RelPath};
 use crate::placed::{LocalId, Placed};
-use crate::problem_kind::ProblemKind;
-use crate::services::{LostAction, LostRequest};
-use crate::time::time_name;
 
 const SETS: &str = "writer";
 const LIST: &str = "changes";

@@ -3,10 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use pickbox_raft_core::ids::Index;
 use serde::{Deserialize, Serialize};
 
 use super::{OpenInode, PauseMessage, PauseStep, WriteAccess};
-use crate::files::Index;
 use crate::name::RelPath;
 
 /// When the bytes of a write reach a file, from the earliest to the latest. Its times change when it is submitted.

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use pickbox_raft_core::ids::Index;
+
 use super::{KEPT_CUTS_MAX, KeptCuts, least_missed};
 use crate::content_id::ContentId;
-use crate::files::Index;
 use crate::thinning::HistorySize;
 
 /// Some of the kept cuts, with one bit for each position.

@@ -8,11 +8,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use pickbox_raft_core::ids::Index;
+
 use super::replacements::{Arrival, ArrivalSource, CutRecord, Evidence, FileContent, RecentCuts};
 use super::{KeptCuts, MassChange, ServiceKey};
 use crate::brake::{Brake, BrakeRule, DisplacedVersion, HistoryRoom};
 use crate::breaker::{Breaker, FolderSize, HoldRule, Verdict, WINDOW_MS};
-use crate::files::Index;
 use crate::name::RelPath;
 use crate::record::FileId;
 use crate::snapshots::SnapshotChange;

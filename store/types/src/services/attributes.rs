@@ -1,10 +1,10 @@
 //! The extended attributes of a service that are not replicated. The log has reports on them from level 12 on.
 
+use pickbox_support::terminal::shell_word;
 use serde::{Deserialize, Serialize};
 
 use crate::name::RelPath;
 use crate::pattern::Pattern;
-use crate::terminal::shell_word;
 
 /// The most names in a finding.
 pub const ATTRIBUTE_NAMES_MAX: usize = 6;

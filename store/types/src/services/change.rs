@@ -1,5 +1,6 @@
 //! The orders of the admin and the reports of the hosts, as the log has them.
 
+use pickbox_raft_core::ids::Index;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -7,7 +8,6 @@ use super::{
     ServiceParts, SettingsFinding, TurnEnd,
 };
 use crate::cuts::CutMode;
-use crate::files::Index;
 use crate::level::Level;
 use crate::name::RelPath;
 use crate::rules::RuleRefusal;

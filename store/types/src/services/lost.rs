@@ -1,8 +1,8 @@
 //! What a host keeps of the turns that were taken over before it had sent their last changes.
 
+use pickbox_raft_core::ids::Index;
 use serde::{Deserialize, Serialize};
 
-use crate::files::Index;
 use crate::name::RelPath;
 
 /// A request about the writes of one service that only the host that is asked has.

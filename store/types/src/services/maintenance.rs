@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use pickbox_raft_core::ids::Index;
 use serde::{Deserialize, Serialize};
 
 use super::{ServiceOrder, ServiceRecord, ServiceRefusal};
-use crate::files::Index;
 
 /// The longest maintenance that one order can ask for.
 pub const MAINTENANCE_MAX: Duration = Duration::from_hours(24);

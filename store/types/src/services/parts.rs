@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use pickbox_raft_core::ids::Index;
 use serde::{Deserialize, Serialize};
 
 use super::{AttributeReports, Maintenance, ServiceRecord, SettingsReports, Turn, TurnPhase};
-use crate::files::Index;
 
 /// The longest text of a notice.
 pub const NOTICE_BYTES_MAX: usize = 1_000;

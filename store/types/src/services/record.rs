@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pickbox_raft_core::ids::Index;
 use serde::{Deserialize, Serialize};
 
 use super::{ServiceAction, ServiceEntry, ServiceRefusal, TurnReport};
 use crate::cuts::CutMode;
-use crate::files::Index;
 use crate::name::RelPath;
 use crate::turnover::HostFate;
 use crate::writers::Writer;

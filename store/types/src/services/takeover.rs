@@ -66,8 +66,9 @@ impl ListedService {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_raft_core::ids::Index;
+
     use super::*;
-    use crate::files::Index;
     use crate::services::{ServiceRecord, TurnDetails};
 
     fn service(turns: &[(&str, TurnEnd, bool)]) -> ListedService {

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_raft::core::ids::Index;
-use pickbox_store::content_id::ContentId;
-use pickbox_store::engine::ports::{Answer, Partial, Piece, Query, Scope};
-use pickbox_store::files::{FileAnswer, FileQuery, Source, Step, Transaction};
-use pickbox_store::name::RelPath;
-use pickbox_store::past::{PastAnswer, PastQuery, TreePage};
-use pickbox_store::record::Body;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::{FileAnswer, FileQuery, Source, Step, Transaction};
+use pickbox_types::name::RelPath;
+use pickbox_types::past::{PastAnswer, PastQuery, TreePage};
+use pickbox_types::record::Body;
+use pickbox_types::requests::{Answer, Partial, Piece, Query, Scope};
 
 use super::draws::Drawer;
 use super::{HeldLock, OpenRequest};

@@ -1,19 +1,19 @@
 //! Makes each kind of request from what the world has.
 
-use pickbox_raft::core::ids::Index;
-use pickbox_store::content_id::ContentId;
-use pickbox_store::engine::ports::{HoldChoice, Query, Scope};
-use pickbox_store::files::{Check, DraftId, Expect, FileQuery, Source, Step, Transaction};
-use pickbox_store::forget::ForgetMode;
-use pickbox_store::name::RelPath;
-use pickbox_store::once::{KeyClaim, KeyHash};
-use pickbox_store::op::Take;
-use pickbox_store::past::{At, ChangeQuery, ChangeScope, Depth, PastQuery, TreeQuery};
-use pickbox_store::pattern::Pattern;
-use pickbox_store::record::Body;
-use pickbox_store::rules::{RuleChange, RuleKey};
-use pickbox_store::scrub::ScrubKind;
-use pickbox_store::snapshots::{SnapshotChange, SnapshotName};
+use pickbox_raft_core::ids::Index;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::{Check, DraftId, Expect, FileQuery, Source, Step, Transaction};
+use pickbox_types::forget::ForgetMode;
+use pickbox_types::name::RelPath;
+use pickbox_types::once::{KeyClaim, KeyHash};
+use pickbox_types::op::Take;
+use pickbox_types::past::{At, ChangeQuery, ChangeScope, Depth, PastQuery, TreeQuery};
+use pickbox_types::pattern::Pattern;
+use pickbox_types::record::Body;
+use pickbox_types::requests::{HoldChoice, Query, Scope};
+use pickbox_types::rules::{RuleChange, RuleKey};
+use pickbox_types::scrub::ScrubKind;
+use pickbox_types::snapshots::{SnapshotChange, SnapshotName};
 
 use crate::folder_sim::people::{Area, NAMES, lock};
 use crate::folder_sim::replicated_log::index_at;

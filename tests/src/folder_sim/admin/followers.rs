@@ -9,19 +9,19 @@ use pickbox_checkout::{
     CopyFailure, Feed, HostRights, HostUser, KeptDirectory, ListedPart, OtherFiles, TreePosition,
     TreeWriter, WantedEntry, WantedTree, WriteError,
 };
-use pickbox_raft::core::ids::{ClusterId, Index};
+use pickbox_fs::simulated::FileSystem;
+use pickbox_fs::{Accounts, FakeNameService, KeptNumbers, ServiceHealth};
+use pickbox_raft_core::ids::{ClusterId, Index};
 use pickbox_restore::ChangeReader;
 use pickbox_restore::part::Part;
-use pickbox_store::access_list::Principal;
 use pickbox_store::contents::list_chunks;
-use pickbox_store::folder::simulated::FileSystem;
-use pickbox_store::folder::{Accounts, FakeNameService, KeptNumbers, ServiceHealth};
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::owner::{AccountMapping, Ids};
-use pickbox_store::past::{ChangeQuery, ChangeScope, Depth};
-use pickbox_store::record::Body;
 use pickbox_store::state_file;
-use pickbox_store::time::Time;
+use pickbox_types::access_list::Principal;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::owner::{AccountMapping, Ids};
+use pickbox_types::past::{ChangeQuery, ChangeScope, Depth};
+use pickbox_types::record::Body;
+use pickbox_types::time::Time;
 use rustix::io::Errno;
 
 use super::session::{Ended, Session};

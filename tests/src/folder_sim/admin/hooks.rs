@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_store::agreed::level::Level;
-use pickbox_store::alert_board::{BoardChange, SentAlert};
-use pickbox_store::engine::ports::Query;
-use pickbox_store::hook_roster::HostHook;
-use pickbox_store::hook_status::{HookState, HookStatus, HookTrigger};
+use pickbox_types::alert_board::{BoardChange, SentAlert};
+use pickbox_types::hook_roster::HostHook;
+use pickbox_types::hook_status::{HookState, HookStatus, HookTrigger};
+use pickbox_types::level::Level;
+use pickbox_types::requests::Query;
 
 use super::draws::Drawer;
 use crate::folder_sim::features::Feature;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
 use pickbox_restore::Verb;
 use pickbox_restore::archive::Archive;
 use pickbox_restore::batches::{Achieved, TaskRefusal};
@@ -11,15 +11,15 @@ use pickbox_restore::put_back::last_loss;
 use pickbox_restore::restore::{LaterItems, Restore};
 use pickbox_restore::undo::Undo;
 use pickbox_restore::whole::WholeDirectory;
-use pickbox_store::content_id::ContentId;
-use pickbox_store::engine::ports::Answer;
-use pickbox_store::files::{FileAnswer, FileQuery};
-use pickbox_store::name::RelPath;
-use pickbox_store::op::Op;
-use pickbox_store::past::{Moment, PastQuery};
-use pickbox_store::record::{Attributes, Body};
-use pickbox_store::restoring::JobMark;
-use pickbox_store::time::Time;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::{FileAnswer, FileQuery};
+use pickbox_types::name::RelPath;
+use pickbox_types::op::Op;
+use pickbox_types::past::{Moment, PastQuery};
+use pickbox_types::record::{Attributes, Body};
+use pickbox_types::requests::Answer;
+use pickbox_types::restoring::JobMark;
+use pickbox_types::time::Time;
 
 use super::draws::{Drawer, is_common, rel};
 use super::session::{Ended, Session};

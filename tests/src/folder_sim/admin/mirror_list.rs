@@ -1,8 +1,8 @@
 //! A mirror that enrols, reports, signs off and is revoked.
 
-use pickbox_store::engine::ports::Query;
-use pickbox_store::mirrors::{Mirror, MirrorChange, MirrorQuery, MirrorToken};
-use pickbox_store::name::RelPath;
+use pickbox_types::mirrors::{Mirror, MirrorChange, MirrorQuery, MirrorToken};
+use pickbox_types::name::RelPath;
+use pickbox_types::requests::Query;
 
 use super::draws::Drawer;
 use crate::folder_sim::world::World;

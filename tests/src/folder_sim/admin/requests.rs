@@ -6,9 +6,9 @@
     reason = "the path of a method is not generic over the lifetime of `Drawer`"
 )]
 
-use pickbox_store::engine::ports::Query;
-use pickbox_store::files::FileQuery;
-use pickbox_store::past::PastQuery;
+use pickbox_types::files::FileQuery;
+use pickbox_types::past::PastQuery;
+use pickbox_types::requests::Query;
 
 use super::draws::Drawer;
 use crate::folder_sim::features::Feature;

@@ -2,16 +2,16 @@
 
 use std::sync::mpsc::channel;
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
 use pickbox_restore::batches::{Achieved, LARGE_BYTES_MAX, NotSent, TaskRefusal, carry_out};
 use pickbox_restore::{Obstacle, PastSource, Task};
 use pickbox_store::engine::Event;
-use pickbox_store::engine::ports::{Answer, Freshness, Query, Request};
-use pickbox_store::files::{FileAnswer, FileQuery, FileRefusal, Step, Transaction};
-use pickbox_store::past::{
+use pickbox_types::files::{FileAnswer, FileQuery, FileRefusal, Step, Transaction};
+use pickbox_types::past::{
     At, ChangeQuery, ChangeScope, Moment, NotedPage, PastAnswer, PastQuery, TreePage, TreeQuery,
 };
-use pickbox_store::restoring::JobMark;
+use pickbox_types::requests::{Answer, Freshness, Query, Request};
+use pickbox_types::restoring::JobMark;
 
 use super::in_short;
 use crate::folder_sim::machinery::Part;

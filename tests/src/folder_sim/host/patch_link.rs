@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pickbox_raft::core::ids::{Incarnation, NodeId};
-use pickbox_store::content_id::ContentId;
+use pickbox_fs::{Dir, NewFile, Properties};
+use pickbox_raft_core::ids::{Incarnation, NodeId};
 use pickbox_store::contents::machine::{Done, PullKey};
 use pickbox_store::contents::message::{Message, OfferId};
 use pickbox_store::contents::staging::staged_name;
 use pickbox_store::contents::worker::patch_exchange::{PatchEffect, PatchExchange, PatchTransfers};
 use pickbox_store::contents::{ContentCommand, ContentEvent, FetchFailure, FetchForm};
-use pickbox_store::folder::{Dir, NewFile, Properties};
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::xattr::Xattrs;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::xattr::Xattrs;
 
 /// The time before a failed offer or fetch is tried again.
 const RETRY_US: u64 = 1_000_000;

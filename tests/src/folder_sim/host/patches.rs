@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
-use pickbox_raft::core::ids::NodeId;
-use pickbox_store::content_id::ContentId;
+use pickbox_raft_core::ids::NodeId;
 use pickbox_store::contents::message::OfferId;
 use pickbox_store::contents::{ContentEvent, Reading};
 use pickbox_store::engine::Event;
 use pickbox_store::patches::{PatchError, PatchStore};
+use pickbox_types::content_id::ContentId;
 
 use super::Host;
 use super::patch_link::{Errand, OfferedPatch, PatchLink, Peers};

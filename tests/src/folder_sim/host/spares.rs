@@ -1,8 +1,8 @@
 //! Stands in for the content worker where it takes the files of interim versions from the history.
 
-use pickbox_store::content_id::ContentId;
 use pickbox_store::locate::Catalog;
-use pickbox_store::name::Name;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::Name;
 
 use super::Host;
 

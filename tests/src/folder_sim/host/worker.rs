@@ -2,18 +2,19 @@
 
 use std::collections::VecDeque;
 
-use pickbox_raft::core::ids::Index;
-use pickbox_store::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_fs::{FolderError, NewFile, Properties};
+use pickbox_raft_core::ids::Index;
 use pickbox_store::contents::history::HistoryObject;
 use pickbox_store::contents::staging::staged_name;
 use pickbox_store::contents::{
     ContentCommand, ContentEvent, CutCopy, FetchForm, OfferRequest, OfferedFile, Reading,
 };
 use pickbox_store::engine::Event;
-use pickbox_store::folder::{FolderError, NewFile, Properties, Stat};
-use pickbox_store::scrub::{ScrubKind, ScrubReport};
-use pickbox_store::time::Time;
-use pickbox_store::xattr::Xattrs;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::scrub::{ScrubKind, ScrubReport};
+use pickbox_types::stat::Stat;
+use pickbox_types::time::Time;
+use pickbox_types::xattr::Xattrs;
 
 use super::Host;
 use crate::folder_sim::people::lock;

@@ -91,7 +91,7 @@ impl People {
         if self.random.per_mille(300) {
             return self.delete(self.area.top()).map(|_| "delete the private directory");
         }
-        let directory = self.taken_by(pickbox_store::folder::Kind::Directory)?;
+        let directory = self.taken_by(pickbox_types::stat::Kind::Directory)?;
         self.story.push(format!("  {directory}"));
         self.delete(&directory)
     }

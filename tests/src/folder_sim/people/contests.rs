@@ -1,6 +1,6 @@
 //! A few deeds on a few paths, by the users of two hosts at once. Among all paths of a folder such pairs are rare.
 
-use pickbox_store::folder::Kind;
+use pickbox_types::stat::Kind;
 
 use super::{Area, People};
 

@@ -1,7 +1,7 @@
 //! Everything that users do, how often, and what it is called.
 
-use pickbox_store::folder::Kind;
-use pickbox_store::time::Time;
+use pickbox_types::stat::Kind;
+use pickbox_types::time::Time;
 
 use super::People;
 use crate::attributes::AttributeChange;

@@ -1,6 +1,6 @@
 //! How a new release takes the place of the old one: by a swap of directories, or by a switch of a link.
 
-use pickbox_store::folder::Kind;
+use pickbox_types::stat::Kind;
 
 use super::{NAMES, People, Step};
 use crate::folder_sim::features::Feature;

@@ -1,8 +1,8 @@
 //! Ignore files that come and go, and files that a fixed rule keeps on their host.
 
-use pickbox_store::content_id::ContentId;
-use pickbox_store::folder::Kind;
-use pickbox_store::ignored::IGNORE_FILE;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::ignored::IGNORE_FILE;
+use pickbox_types::stat::Kind;
 
 use super::{Area, People, lock};
 use crate::folder_sim::features::Feature;

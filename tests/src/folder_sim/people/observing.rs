@@ -1,6 +1,6 @@
 //! Notes for the judges what only shows between two calls of a daemon.
 
-use pickbox_store::folder::simulated::Call;
+use pickbox_fs::simulated::Call;
 
 use super::{People, lock};
 use crate::folder_sim::disk::hash;

@@ -1,7 +1,7 @@
 //! Programs that keep files open (traps T7 and T11): they write through descriptors and mappings, now
 //! and much later, wherever the file has gone meanwhile.
 
-use pickbox_store::content_id::ContentId;
+use pickbox_types::content_id::ContentId;
 
 use super::{HOT_US, Holding, OPEN_MAX, People, Presence, lock};
 

@@ -1,7 +1,7 @@
 //! Files of another user than the daemon's. It may rename and delete them, but cannot change their attributes or see
 //! whether a program writes to them.
 
-use pickbox_store::folder::Kind;
+use pickbox_types::stat::Kind;
 
 use super::People;
 use crate::folder_sim::features::Feature;

@@ -1,7 +1,7 @@
 //! How programs save: in place, beside and renamed, with a backup; at once, or with the daemon at
 //! work between two of their calls (trap T8).
 
-use pickbox_store::folder::Kind;
+use pickbox_types::stat::Kind;
 
 use super::{People, Step, lock};
 

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use pickbox_store::agreed::level::Level;
-use pickbox_store::requests::Query;
-use pickbox_store::services::{
+use pickbox_supervisor::machine::Time;
+use pickbox_types::level::Level;
+use pickbox_types::requests::Query;
+use pickbox_types::services::{
     Fingerprint, Maintenance, MaintenanceStep, ServiceAction, ServiceChange, SettingsFinding,
 };
-use pickbox_supervisor::machine::Time;
 
 use super::directory;
 use super::incidents::{INTERRUPTIONS, Incident, TAKEOVER, Target};

@@ -10,11 +10,11 @@ use pickbox_admin::files::client::Client;
 use pickbox_admin::{Code, Refusal, Reply, Request};
 use pickbox_base::exit::CliError;
 use pickbox_client::barrier::{Barrier, PAUSE, TIMEOUT_MAX, TIMEOUT_MIN};
-use pickbox_store::files::{FileAnswer, FileQuery};
-use pickbox_store::node_status::NodeStatus;
-use pickbox_store::requests::{self, Answer, Freshness, PeerReport, Query, Scope};
-use pickbox_store::services::{ListedService, ServiceAction, ServiceChange, ServiceRecord};
 use pickbox_supervisor::machine::{MemberReading, Time};
+use pickbox_types::files::{FileAnswer, FileQuery};
+use pickbox_types::node_status::NodeStatus;
+use pickbox_types::requests::{self, Answer, Freshness, PeerReport, Query, Scope};
+use pickbox_types::services::{ListedService, ServiceAction, ServiceChange, ServiceRecord};
 
 use super::directory;
 use super::system::{Peer, System};

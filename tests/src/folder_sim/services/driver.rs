@@ -8,16 +8,16 @@ use std::time::Duration;
 use pickbox_admin::Request;
 use pickbox_base::exit::CliError;
 use pickbox_client::barrier::Barrier;
-use pickbox_store::name::Name;
-use pickbox_store::pattern::Pattern;
-use pickbox_store::requests::Scope;
-use pickbox_store::rules::RuleChange;
-use pickbox_store::services::{ListedService, MoveFailure, ServiceAction, ServiceOrder};
-use pickbox_store::writers::standbys_path;
 use pickbox_supervisor::machine::{
     Action, Assignment, CheckResult, Defect, Effect, Event, Health, Next, Readings, SendFailure,
     Supervisor, Time,
 };
+use pickbox_types::name::Name;
+use pickbox_types::pattern::Pattern;
+use pickbox_types::requests::Scope;
+use pickbox_types::rules::RuleChange;
+use pickbox_types::services::{ListedService, MoveFailure, ServiceAction, ServiceOrder};
+use pickbox_types::writers::standbys_path;
 
 use super::client::unexpected;
 use super::cuts::{Pauser, Processes};

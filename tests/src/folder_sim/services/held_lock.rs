@@ -5,9 +5,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use pickbox_base::exit::CliError;
-use pickbox_store::files::{FileAnswer, FileQuery, FileRefusal, Index};
-use pickbox_store::name::RelPath;
+use pickbox_raft_core::ids::Index;
 use pickbox_supervisor::machine::{LockReading, Time};
+use pickbox_types::files::{FileAnswer, FileQuery, FileRefusal};
+use pickbox_types::name::RelPath;
 
 use super::client::unexpected;
 use super::system::System;

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use pickbox_store::requests::{Query, Scope};
-use pickbox_store::services::ServiceAction;
 use pickbox_supervisor::machine::Time;
+use pickbox_types::requests::{Query, Scope};
+use pickbox_types::services::ServiceAction;
 
 use super::manager::Manager;
 use super::site::{STOP_TIMEOUT, Site};

@@ -5,11 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use pickbox_store::agreed::level::Level;
-use pickbox_store::content_id::ContentId;
-use pickbox_store::files::Index;
-use pickbox_store::services::{HostTrouble, TurnEnd};
+use pickbox_raft_core::ids::Index;
 use pickbox_supervisor::machine::Time;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::level::Level;
+use pickbox_types::services::{HostTrouble, TurnEnd};
 
 use super::cuts::STORE;
 use super::network::Network;

@@ -6,9 +6,9 @@ use std::process::ExitStatus;
 use std::rc::Rc;
 use std::time::Duration;
 
-use pickbox_store::content_id::ContentId;
-use pickbox_store::folder::simulated::user::Open;
+use pickbox_fs::simulated::user::Open;
 use pickbox_supervisor::machine::{Progress, Time};
+use pickbox_types::content_id::ContentId;
 
 use super::TOP;
 use super::cuts::{CutJudge, Freezer, Workload};

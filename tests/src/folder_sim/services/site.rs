@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use pickbox_store::requests::{HoldChoice, Query, Scope};
-use pickbox_store::services::{
+use pickbox_supervisor::machine::{Assignment, Time};
+use pickbox_types::requests::{HoldChoice, Query, Scope};
+use pickbox_types::services::{
     HostCondition, ServiceAction, ServiceChange, ServiceOrder, ServiceState,
 };
-use pickbox_supervisor::machine::{Assignment, Time};
 
 use super::cuts::CutJudge;
 use super::directory;

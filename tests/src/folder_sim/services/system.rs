@@ -10,9 +10,9 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
-use pickbox_raft::core::ids::NodeId;
-use pickbox_store::requests::Request;
+use pickbox_raft_core::ids::NodeId;
 use pickbox_supervisor::machine::{DefectKind, Time};
+use pickbox_types::requests::Request;
 
 use super::cuts::{Freezer, PauseFault};
 use super::program::Job;

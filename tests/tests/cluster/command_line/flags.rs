@@ -162,13 +162,13 @@ fn the_tool_tells_how_things_are_by_its_exit_code() {
 
 /// Waits until `pickbox status` ends with this code.
 fn cluster_status(address: &str, expected: i32) {
-    let end = pickbox_raft::clock::now() + PATIENCE;
+    let end = pickbox_support::clock::now() + PATIENCE;
     loop {
         let output = tool(&["status", "--addr", address]);
         if output.status.code() == Some(expected) {
             return;
         }
-        assert!(pickbox_raft::clock::now() < end, "not {expected}: {output:?}");
+        assert!(pickbox_support::clock::now() < end, "not {expected}: {output:?}");
         std::thread::sleep(pickbox_tests::cluster::LOOK_AGAIN);
     }
 }
@@ -210,9 +210,9 @@ fn a_local_cluster_starts_stops_and_is_cleaned() {
     let started = cluster("start", &[]);
     assert_eq!(started.status.code(), Some(0), "{started:?}");
     fs::write(data.join("node1/a"), "a").unwrap();
-    let end = pickbox_raft::clock::now() + PATIENCE;
+    let end = pickbox_support::clock::now() + PATIENCE;
     while fs::read(data.join("node3/a")).ok().as_deref() != Some(b"a") {
-        assert!(pickbox_raft::clock::now() < end);
+        assert!(pickbox_support::clock::now() < end);
         std::thread::sleep(pickbox_tests::cluster::LOOK_AGAIN);
     }
     assert_eq!(cluster("clean", &["--yes"]).status.code(), Some(1), "it still runs");

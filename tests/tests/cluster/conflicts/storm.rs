@@ -122,7 +122,7 @@ fn many_rounds_of_write_here_and_read_there() {
         let path = format!("file{}", round % 40);
         let content = noise(u64::try_from(round).unwrap(), size);
         cluster.write(writer, &path, &content);
-        let end = pickbox_raft::clock::now() + PATIENCE;
+        let end = pickbox_support::clock::now() + PATIENCE;
         // A version is exposed by one exchange: a reader sees the old or the new, never a part.
         loop {
             let found = cluster.read(reader, &path);
@@ -134,7 +134,7 @@ fn many_rounds_of_write_here_and_read_there() {
             });
             assert!(!torn, "round {round}: a part of the new content was seen");
             assert!(
-                pickbox_raft::clock::now() < end,
+                pickbox_support::clock::now() < end,
                 "round {round}: missing\n{}",
                 cluster.describe()
             );

@@ -2,9 +2,9 @@
 
 use std::net::{TcpListener, UdpSocket};
 
-use pickbox_store::content_id::ContentId;
 use pickbox_tests::cluster::{Browser, Cluster, free_pair};
 use pickbox_tests::needs::lacks;
+use pickbox_types::content_id::ContentId;
 use rustix::process::Uid;
 use serde_json::{Value, json};
 

@@ -4,9 +4,9 @@ use std::fs;
 use std::io::Write;
 use std::process::Child;
 
-use pickbox_store::cuts::{CutStatus, CutTrouble};
 use pickbox_tests::cluster::Cluster;
 use pickbox_tests::needs::lacks;
+use pickbox_types::cuts::{CutStatus, CutTrouble};
 
 use super::pinned::{serve, work};
 use super::services::{await_service, own, stop};

@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use pickbox_store::cuts::CutMode;
 use pickbox_tests::cluster::Cluster;
 use pickbox_tests::needs::lacks;
+use pickbox_types::cuts::CutMode;
 
 use super::pinned::{serve, work};
 use super::services::{await_service, own, stop};

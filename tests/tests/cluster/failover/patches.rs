@@ -6,9 +6,9 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::process::Child;
 
-use pickbox_store::content_id::ContentId;
 use pickbox_tests::cluster::{Cluster, MirrorProcess, SmallDisk, env_number};
 use pickbox_tests::needs::{ROOT, lacks};
+use pickbox_types::content_id::ContentId;
 
 use super::pinned::work;
 use super::services::{await_service, own, stop};

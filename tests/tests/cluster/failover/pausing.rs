@@ -9,9 +9,9 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
 use pickbox_base::threads::start_detached;
-use pickbox_store::cuts::{OpenInode, PauseMessage, PauseStep, WriteAccess};
 use pickbox_tests::cluster::Cluster;
 use pickbox_tests::needs::{ROOT, lacks};
+use pickbox_types::cuts::{OpenInode, PauseMessage, PauseStep, WriteAccess};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::services::{own, stop};

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use pickbox_raft::terminal::shell_word;
+use pickbox_support::terminal::shell_word;
 use pickbox_tests::cluster::{Cluster, HookRunner, MirrorProcess};
 use pickbox_tests::needs::{ROOT, lacks};
 

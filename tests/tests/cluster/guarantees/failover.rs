@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use pickbox_admin::node::VersionReport;
 use pickbox_admin::status::Role;
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use pickbox_tests::cluster::{Cluster, Load, PATIENCE, Signal, env_number};
 use pickbox_tests::needs::{ROOT, lacks};
 

@@ -280,7 +280,7 @@ fn a_leader_that_is_told_to_stop_hands_over() {
     let other = (leader + 1) % 3;
     let term = cluster.status(other).unwrap().term;
     cluster.terminate(leader);
-    let begun = pickbox_raft::clock::now();
+    let begun = pickbox_support::clock::now();
     cluster.await_that("a write is accepted", |cluster| {
         cluster.forward_write(other, "a", b"a").starts_with("OK")
     });

@@ -49,7 +49,7 @@ impl Promised {
                 fs::write(cluster.path(node, &path), &content).is_ok()
                     && seen_elsewhere(cluster, node, &path, &content, until)
             };
-            if kept && pickbox_raft::clock::now() < until {
+            if kept && pickbox_support::clock::now() < until {
                 self.0.insert(path, content);
             } else {
                 // This one may be there or not, whole.
@@ -77,7 +77,7 @@ fn seen_elsewhere(
 ) -> bool {
     let other = (node + 1) % cluster.count();
     while cluster.read(other, path).as_deref() != Some(content) {
-        if pickbox_raft::clock::now() > until {
+        if pickbox_support::clock::now() > until {
             return false;
         }
         std::thread::sleep(LOOK_AGAIN);
@@ -98,7 +98,7 @@ fn power_cuts_lose_and_empty_nothing() {
     let mut promised = Promised::default();
     for round in 0..env_number("CUTS", 5) {
         let lasting = Duration::from_millis(200 + u64::try_from(round * 137 % 900).unwrap());
-        promised.work(&cluster, round, pickbox_raft::clock::now() + lasting);
+        promised.work(&cluster, round, pickbox_support::clock::now() + lasting);
         cut_and_restart(&mut disk, &mut cluster);
         for node in 0..cluster.count() {
             promised.check(cluster.folder(node));

@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use pickbox_store::content_id::ContentId;
 use pickbox_tests::cluster::{Cluster, SmallDisk, env_number};
 use pickbox_tests::needs::{ROOT, lacks};
+use pickbox_types::content_id::ContentId;
 
 use crate::guarantees::files::noise;
 

@@ -4,10 +4,10 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
-use pickbox_store::content_id::ContentId;
 use pickbox_tests::cluster::{Cluster, PowerDisk, SmallDisk};
 use pickbox_tests::needs::{ROOT, lacks};
 use pickbox_tests::sqlite_transactions::SqliteShell;
+use pickbox_types::content_id::ContentId;
 
 use crate::guarantees::files::noise;
 use crate::guarantees::power::cut_and_restart;

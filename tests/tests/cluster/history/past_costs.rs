@@ -4,9 +4,9 @@ use pickbox_admin::files::client::Client;
 use pickbox_admin::node::Freshness;
 use pickbox_restore::restore::{LaterItems, Restore};
 use pickbox_restore::{Obstacle, PastSource};
-use pickbox_store::name::RelPath;
-use pickbox_store::past::{At, ChangeQuery, ChangeScope, NotedPage, TreePage, TreeQuery};
 use pickbox_tests::cluster::Cluster;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::{At, ChangeQuery, ChangeScope, NotedPage, TreePage, TreeQuery};
 
 use crate::support::scripts::change;
 

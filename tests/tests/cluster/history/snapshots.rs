@@ -4,10 +4,10 @@ use std::fs;
 
 use pickbox_admin::files::client::{Client, TreeWalk};
 use pickbox_admin::node::Freshness;
-use pickbox_store::name::RelPath;
-use pickbox_store::past::{At, Depth};
-use pickbox_store::record::Body;
 use pickbox_tests::cluster::Cluster;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::{At, Depth};
+use pickbox_types::record::Body;
 
 /// The paths of a snapshot, each with its content if it is a file.
 fn files(cluster: &Cluster, node: usize, name: &str) -> Vec<(String, Vec<u8>)> {

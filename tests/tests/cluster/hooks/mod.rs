@@ -13,8 +13,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
-use pickbox_store::hook_status::{HookStatus, HookStep};
 use pickbox_tests::cluster::{Cluster, HookRunner, differences, env_number, read_whole_tree};
+use pickbox_types::hook_status::{HookStatus, HookStep};
 use serde_json::Value;
 
 /// Appends standard input and an empty line to the file that is its first argument.

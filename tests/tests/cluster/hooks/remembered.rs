@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use pickbox_store::hook_status::HookStatus;
 use pickbox_tests::cluster::{Cluster, HookRunner};
+use pickbox_types::hook_status::HookStatus;
 
 use super::{add, await_hooks, reported, with_site};
 use crate::failover::services::{await_service, own, stop};

@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use pickbox_tests::cluster::hosts::are_wanted;
 use pickbox_tests::cluster::name_server::NameServer;
 use pickbox_tests::cluster::{Cluster, MirrorProcess, env_number, tool_program};

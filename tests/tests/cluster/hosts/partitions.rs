@@ -80,7 +80,7 @@ fn an_isolated_leader_ceases_to_lead() {
         });
         let refused = cluster.forward_write(old, "x", b"x");
         assert!(refused.starts_with("ERROR no-quorum"), "{refused}");
-        load.await_write_after(pickbox_raft::clock::now(), pickbox_tests::cluster::PATIENCE);
+        load.await_write_after(pickbox_support::clock::now(), pickbox_tests::cluster::PATIENCE);
         cluster.network().heal();
         cluster.await_that("it follows", |cluster| {
             cluster.status(old).is_some_and(|report| report.leader_id.is_some())

@@ -5,9 +5,9 @@ use std::os::unix::fs::FileExt;
 use std::process::Command;
 use std::time::UNIX_EPOCH;
 
-use pickbox_store::scrub::ScrubReport;
 use pickbox_tests::cluster::{Cluster, SmallDisk, tool_program};
 use pickbox_tests::needs::{ROOT, lacks, skip};
+use pickbox_types::scrub::ScrubReport;
 
 use crate::guarantees::files::noise;
 

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};
 
-use pickbox_store::content_id::ContentId;
 use pickbox_tests::cluster::{Cluster, SmallDisk, tool_program};
 use pickbox_tests::needs::{ROOT, lacks, skip};
+use pickbox_types::content_id::ContentId;
 use rustix::fs::{Advice, fadvise};
 
 use crate::guarantees::files::noise;

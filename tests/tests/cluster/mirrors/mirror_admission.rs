@@ -5,9 +5,9 @@ use std::io::Read as _;
 use std::time::Duration;
 
 use pickbox_admin::mirror::Client;
-use pickbox_raft::core::ids::{Fingerprint, Index};
 use pickbox_raft::guest::{DialError, GuestKey, GuestStream, dial};
 use pickbox_raft::token::Token;
+use pickbox_raft_core::ids::{Fingerprint, Index};
 use pickbox_tests::cluster::Cluster;
 use pickbox_types::mirrors::MirrorReport;
 
@@ -117,7 +117,7 @@ fn a_token_admits_exactly_its_number_of_mirrors_and_they_outlast_a_restart() {
     assert_eq!(admitted(None, &token), 100);
 
     let unused = create_token(&cluster, &["a"]);
-    let id = pickbox_raft::core::ids::TokenId::of(&unused.public_key()).to_string();
+    let id = pickbox_raft_core::ids::TokenId::of(&unused.public_key()).to_string();
     cluster.assert_prints(0, &["token", "revoke", &id], 0, &["Revoked"]);
     cluster.assert_prints(0, &["token", "revoke", &id], 1, &["no such join token"]);
     assert!(enrol(&key(&cluster, "late"), &unused, "late").is_err());

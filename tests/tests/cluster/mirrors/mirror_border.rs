@@ -8,14 +8,14 @@ use std::os::unix::fs::symlink;
 use pickbox_admin::mirror::{
     Client, Depth, Error, FeedRefusal, FilePart, ListQuery, Response, frame,
 };
-use pickbox_raft::core::ids::{Epoch, Index, NodeId};
-use pickbox_raft::core::members::{Member, MemberRole};
 use pickbox_raft::disk::RealDisk;
 use pickbox_raft::guest::{GuestKey, GuestStream, dial};
 use pickbox_raft::identity::Identity;
 use pickbox_raft::join::survey;
 use pickbox_raft::keys::KeyRing;
 use pickbox_raft::token::Token;
+use pickbox_raft_core::ids::{Epoch, Index, NodeId};
+use pickbox_raft_core::members::{Member, MemberRole};
 use pickbox_tests::cluster::Cluster;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::mirrors::MirrorReport;

@@ -10,10 +10,10 @@ use std::os::unix::fs::{PermissionsExt, chown, symlink};
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 
-use pickbox_store::content_id::ContentId;
 use pickbox_tests::cluster::{
     Cluster, MirrorProcess, PATIENCE, Signal, differences, read_tree, read_whole_tree,
 };
+use pickbox_types::content_id::ContentId;
 use rustix::fs::XattrFlags;
 
 fn write(top: &Path, path: &str, content: impl AsRef<[u8]>) {

@@ -3,9 +3,9 @@
 use std::fs::{self, File};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
-use pickbox_store::content_id::ContentId;
 use pickbox_tests::cluster::Cluster;
 use pickbox_tests::needs::{ROOT, lacks};
+use pickbox_types::content_id::ContentId;
 
 use super::{Container, bind, site};
 use crate::guarantees::files::noise;

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use pickbox_tests::cluster::{Cluster, Door, OpenFile, PATIENCE, env_number, tool_program};
 
 use crate::guarantees::files::noise;

@@ -4,8 +4,8 @@ use std::process::{Command, Output};
 
 use pickbox_admin::node_report::{NodeReport, Reached};
 use pickbox_admin::{ClusterVerdict, StatusReport};
-use pickbox_store::node_status::NodeStatus;
 use pickbox_tests::cluster::{Cluster, Signal, tool_program};
+use pickbox_types::node_status::NodeStatus;
 
 fn status(cluster: &Cluster, node: usize) -> (Option<i32>, String) {
     let address = format!("127.0.0.1:{}", cluster.daemon(node).admin_port);

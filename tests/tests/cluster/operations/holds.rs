@@ -3,7 +3,7 @@
 use std::fs;
 
 use pickbox_admin::node_report::Reached;
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use pickbox_tests::cluster::Cluster;
 use serde_json::Value;
 

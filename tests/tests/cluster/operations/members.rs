@@ -63,10 +63,10 @@ fn a_removed_leader_disturbs_nobody() {
     let mut load = load(&cluster);
     let gone = cluster.leader();
     let other = (gone + 1) % 3;
-    load.await_write_after(pickbox_raft::clock::now(), PATIENCE);
+    load.await_write_after(pickbox_support::clock::now(), PATIENCE);
     let name = cluster.daemon(gone).name.clone();
     ask_ok(&cluster, other, &format!("REMOVE {name}"));
-    load.await_write_after(pickbox_raft::clock::now(), PATIENCE);
+    load.await_write_after(pickbox_support::clock::now(), PATIENCE);
     cluster.await_that("the others have a leader without it", |cluster| {
         (0..3).filter(|&node| node != gone).all(|node| {
             let report = cluster.status(node).unwrap();
@@ -84,7 +84,7 @@ fn a_removed_leader_disturbs_nobody() {
     cluster.terminate(gone);
     cluster.restart(gone);
     cluster.await_that("it says so after a restart too", says_so);
-    load.await_write_after(pickbox_raft::clock::now(), PATIENCE);
+    load.await_write_after(pickbox_support::clock::now(), PATIENCE);
     assert_eq!(term(&cluster, other), before, "it disturbed the others");
     cluster.terminate(gone);
     let writes = load.end();
@@ -295,7 +295,7 @@ fn leadership_goes_where_it_is_told_under_writes() {
         cluster.await_that("it leads", |cluster| {
             cluster.status(to).is_some_and(|report| report.role == Role::Leader)
         });
-        load.await_write_after(pickbox_raft::clock::now(), PATIENCE);
+        load.await_write_after(pickbox_support::clock::now(), PATIENCE);
     }
     let writes = load.end();
     cluster.await_acknowledged(&writes);
@@ -362,9 +362,9 @@ fn the_tool_grows_and_shrinks_a_local_cluster() {
     assert_eq!(code(&join("web", &leader)), Some(1), "it runs");
     assert_eq!(code(&cluster(&["join", "--leader", &leader])), Some(64), "who?");
     fs::write(data.join("node1/a"), "a").unwrap();
-    let end = pickbox_raft::clock::now() + PATIENCE;
+    let end = pickbox_support::clock::now() + PATIENCE;
     while fs::read(data.join("web/a")).ok().as_deref() != Some(b"a") {
-        assert!(pickbox_raft::clock::now() < end);
+        assert!(pickbox_support::clock::now() < end);
         std::thread::sleep(pickbox_tests::cluster::LOOK_AGAIN);
     }
     let listed = text(&member(&["list"]));

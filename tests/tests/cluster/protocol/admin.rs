@@ -71,7 +71,7 @@ fn a_read_on_any_node_knows_what_was_acknowledged_on_another() {
             serde_json::from_str(log.strip_prefix("OK ").unwrap_or_else(|| panic!("{log}")))
                 .unwrap();
         assert_eq!(lines[0].index.to_string(), index, "round {round}: {writer} -> {reader}");
-        let hash = pickbox_store::content_id::ContentId::of(content.as_bytes());
+        let hash = pickbox_types::content_id::ContentId::of(content.as_bytes());
         let found = cluster.ask(reader, &format!("FIND {hash}")).unwrap();
         assert!(found.starts_with("OK ["), "{found}");
     }
@@ -200,7 +200,7 @@ fn a_minority_answers_status_and_commits_nothing() {
     let line = format!(r#"{{"op":"write","path":"lost","data":"{}"}}"#, STANDARD.encode("x"));
     let mut waiting = TcpStream::connect(cluster.daemon(0).admin_address()).unwrap();
     waiting.write_all(format!("FORWARD {line}\n").as_bytes()).unwrap();
-    let asked = pickbox_raft::clock::now();
+    let asked = pickbox_support::clock::now();
     let report = cluster.status(0).unwrap();
     assert!(asked.elapsed() < Duration::from_secs(1), "the status took {:?}", asked.elapsed());
     assert_eq!(report.members.len(), 3);
@@ -214,7 +214,7 @@ fn a_minority_answers_status_and_commits_nothing() {
     cluster.await_that("no leader is known", |cluster| {
         cluster.status(0).is_some_and(|report| report.leader_id.is_none())
     });
-    let asked = pickbox_raft::clock::now();
+    let asked = pickbox_support::clock::now();
     let answer = cluster.forward_write(0, "refused", b"x");
     assert!(answer.starts_with("ERROR no-quorum: "), "{answer}");
     assert!(asked.elapsed() < Duration::from_secs(1), "it took {:?}", asked.elapsed());

@@ -10,9 +10,10 @@ use pickbox_admin::client::Target;
 use pickbox_admin::files::client::Client;
 use pickbox_admin::files::{EntryAnswer, Terms};
 use pickbox_admin::node::Freshness;
-use pickbox_store::files::{Expect, Index};
-use pickbox_store::name::RelPath;
+use pickbox_raft_core::ids::Index;
 use pickbox_tests::cluster::{Cluster, PATIENCE, tool_program};
+use pickbox_types::files::Expect;
+use pickbox_types::name::RelPath;
 
 use crate::guarantees::files::noise;
 

@@ -6,9 +6,9 @@ use std::fs::{self, File};
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
-use pickbox_store::pattern::Pattern;
 use pickbox_tests::cluster::Cluster;
 use pickbox_tests::needs::lacks;
+use pickbox_types::pattern::Pattern;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 

@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use pickbox_admin::client::{self, Address, Target};
-use pickbox_store::content_id::ContentId;
 use pickbox_tests::cluster::{Cluster, Daemon, PATIENCE, Signal, tool_program};
 use pickbox_tests::needs::{ROOT, lacks, skip};
+use pickbox_types::content_id::ContentId;
 use rustix::process::{Gid, Uid};
 use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 use pickbox_tests::cluster::{Daemon, PATIENCE};
 
 /// A program that delays the next call of one thread. Ends the delay when it is dropped.

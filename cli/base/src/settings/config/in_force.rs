@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use pickbox_admin::fits_socket;
-use pickbox_store::breaker::HoldRule;
+use pickbox_types::breaker::HoldRule;
 use toml::Value;
 
 use crate::settings::addresses;

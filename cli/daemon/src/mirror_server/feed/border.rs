@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use pickbox_admin::mirror::{CHANGED_PATHS_MAX, Changed, Depth, ListedEntry, TopState};
-use pickbox_raft::core::ids::Index;
-use pickbox_store::name::{PATH_BYTES_MAX, RelPath};
-use pickbox_store::past::{PastChange, PastEntry};
-use pickbox_store::record::Body;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::name::{PATH_BYTES_MAX, RelPath};
+use pickbox_types::past::{PastChange, PastEntry};
+use pickbox_types::record::Body;
 
 /// What a mirror may read.
 #[derive(Clone, Copy, Debug)]

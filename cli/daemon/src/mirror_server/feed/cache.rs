@@ -5,7 +5,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use pickbox_admin::mirror::FeedRefusal;
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 use super::source::{PULSE_EVERY, Pulse};
 

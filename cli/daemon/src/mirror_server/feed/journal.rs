@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, TryRecvError};
 use pickbox_admin::mirror::{Depth, FeedRefusal};
-use pickbox_raft::clock;
-use pickbox_raft::core::ids::Index;
-use pickbox_store::engine::ports::{Answer, Freshness};
-use pickbox_store::files::FileAnswer;
-use pickbox_store::name::RelPath;
-use pickbox_store::past::{ChangeQuery, ChangeScope};
+use pickbox_raft_core::ids::Index;
+use pickbox_support::clock;
+use pickbox_types::files::FileAnswer;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::{ChangeQuery, ChangeScope};
+use pickbox_types::requests::{Answer, Freshness};
 
 use super::border;
 use super::source::{FeedSource, Question, ask, changes};

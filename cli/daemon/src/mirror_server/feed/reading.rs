@@ -11,16 +11,16 @@ use std::time::Duration;
 use pickbox_admin::mirror::{
     Chunk, Depth, FeedRefusal, OrderPage, OrderQuery, OrderedChange, UntrackedFile,
 };
-use pickbox_raft::core::ids::Index;
-use pickbox_store::content_id::ContentId;
+use pickbox_raft_core::ids::Index;
 use pickbox_store::contents::list_chunks;
-use pickbox_store::files::FileAnswer;
-use pickbox_store::name::RelPath;
-use pickbox_store::past::{
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::FileAnswer;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::{
     CONTENT_PIECE_BYTES, ChangeNote, ChangePage, ChangeQuery, ChangeScope, NotedPage, PastAnswer,
     PastEntry, TreePage, TreeQuery,
 };
-use pickbox_store::record::Body;
+use pickbox_types::record::Body;
 
 use super::cache::Cache;
 use super::source::{FeedSource, Pulse, Question, ask, changes};

@@ -7,13 +7,13 @@ use pickbox_admin::mirror::{
     Changed, Chunk, Depth, FeedRefusal, FilePart, ListQuery, ListedEntry, NEXT_WAIT, OrderPage,
     OrderQuery, PAGE_CHUNKS_MAX, Page, Step, TopState, UntrackedPage,
 };
-use pickbox_raft::clock;
-use pickbox_raft::core::ids::Index;
-use pickbox_store::name::RelPath;
-use pickbox_store::past::{ChangeOrder, ChangeQuery, PastEntry, TreeQuery};
-use pickbox_store::record::Body;
-use pickbox_store::rules::{RuleSet, SendOrder};
-use pickbox_store::time::Time;
+use pickbox_raft_core::ids::Index;
+use pickbox_support::clock;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::{ChangeOrder, ChangeQuery, PastEntry, TreeQuery};
+use pickbox_types::record::Body;
+use pickbox_types::rules::{RuleSet, SendOrder};
+use pickbox_types::time::Time;
 
 use super::border::{self, Guest};
 use super::journal::Journal;

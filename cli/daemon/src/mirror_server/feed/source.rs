@@ -6,18 +6,18 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 use pickbox_admin::mirror::{FeedRefusal, Response, frame};
-use pickbox_raft::clock;
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
 use pickbox_store::checksums::Checksums;
-use pickbox_store::content_id::ContentId;
-use pickbox_store::engine::ports::{Answer, Freshness, Query, Request};
-use pickbox_store::files::{FileAnswer, FileQuery, FileRefusal};
-use pickbox_store::mirrors::MirrorQuery;
-use pickbox_store::name::RelPath;
-use pickbox_store::past::{
+use pickbox_support::clock;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::{FileAnswer, FileQuery, FileRefusal};
+use pickbox_types::mirrors::MirrorQuery;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::{
     ChangePage, ChangeQuery, ChangeScope, PastAnswer, PastQuery, PastRefusal, TreeQuery,
 };
-use pickbox_store::rules::RuleSet;
+use pickbox_types::requests::{Answer, Freshness, Query, Request};
+use pickbox_types::rules::RuleSet;
 
 /// A mirror that waits for an answer hears this often that the node is alive.
 pub(super) const PULSE_EVERY: Duration = Duration::from_secs(1);

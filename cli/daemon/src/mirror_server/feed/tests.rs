@@ -10,21 +10,21 @@ use pickbox_admin::mirror::{
     CHANGED_PATHS_MAX, Changed, Client, Depth, Error, FeedRefusal, FilePart, ListQuery, OrderQuery,
     OrderedChange, Response, TopState, frame,
 };
-use pickbox_raft::core::ids::Index;
-use pickbox_store::content_id::ContentId;
+use pickbox_raft_core::ids::Index;
 use pickbox_store::contents::list_chunks;
-use pickbox_store::engine::ports::Answer;
-use pickbox_store::files::{FileAnswer, FileRefusal};
-use pickbox_store::history_rows::HistoryKey;
-use pickbox_store::mirrors::MirrorReport;
-use pickbox_store::name::RelPath;
-use pickbox_store::past::{
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::{FileAnswer, FileRefusal};
+use pickbox_types::history_rows::HistoryKey;
+use pickbox_types::mirrors::MirrorReport;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::{
     ChangeOrder, ChangePage, NotedPage, PastAnswer, PastChange, PastEntry, PastRefusal, TreePage,
     TreeQuery,
 };
-use pickbox_store::pattern::Pattern;
-use pickbox_store::record::{Attributes, Body, FileId};
-use pickbox_store::rules::{Assignment, Rule, SendOrder};
+use pickbox_types::pattern::Pattern;
+use pickbox_types::record::{Attributes, Body, FileId};
+use pickbox_types::requests::Answer;
+use pickbox_types::rules::{Assignment, Rule, SendOrder};
 use proptest::prelude::*;
 
 use super::source::{FeedSource, Question};

@@ -10,17 +10,17 @@ use pickbox_base::exit::CliError;
 use pickbox_base::files;
 use pickbox_base::installed::service_layout::{DataMount, ServiceLayout};
 use pickbox_client::physical;
-use pickbox_raft::terminal::shell_path;
 use pickbox_setup::for_services::check_data_directory;
-use pickbox_store::agreed::level::Level;
-use pickbox_store::ignored::is_own;
-use pickbox_store::node_status::DiskSpace;
-use pickbox_store::services::{
-    ATTRIBUTE_NAMES_MAX, ServiceOrder, ServiceRecord, accepting_command,
-};
 use pickbox_supervisor::Member;
 use pickbox_supervisor::addresses::link_warnings;
 use pickbox_supervisor::engines::Container;
+use pickbox_support::terminal::shell_path;
+use pickbox_types::ignored::is_own;
+use pickbox_types::level::Level;
+use pickbox_types::node_status::DiskSpace;
+use pickbox_types::services::{
+    ATTRIBUTE_NAMES_MAX, ServiceOrder, ServiceRecord, accepting_command,
+};
 
 use super::placement::usual_directory;
 use super::surroundings::separate_services;

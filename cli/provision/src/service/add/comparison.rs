@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use pickbox_base::exit::CliError;
-use pickbox_raft::terminal::shell_word;
-use pickbox_store::agreed::level::Level;
 use pickbox_supervisor::settings::Comparison;
+use pickbox_support::terminal::shell_word;
+use pickbox_types::level::Level;
 
 use super::Addition;
 

@@ -9,7 +9,7 @@ use pickbox_base::files::PRIVATE_DIRECTORY;
 use pickbox_base::installed::service_layout::{DataMount, ServiceLayout};
 use pickbox_base::steps::Transcript;
 use pickbox_client::barrier::Barrier;
-use pickbox_store::services::{ServiceAction, ServiceOrder, ServiceParts};
+use pickbox_types::services::{ServiceAction, ServiceOrder, ServiceParts};
 
 use super::{Addition, Role};
 use crate::service::control::after;

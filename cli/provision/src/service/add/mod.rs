@@ -27,12 +27,12 @@ use pickbox_base::steps::Transcript;
 use pickbox_base::text::{duration, subject};
 use pickbox_client::SharedFlags;
 use pickbox_setup::NodeService;
-use pickbox_store::agreed::level::Level;
-use pickbox_store::services::{ServiceAction, ServiceOrder, ServiceParts, ServiceRecord};
 use pickbox_supervisor::Members;
 use pickbox_supervisor::addresses::ServiceAddress;
 use pickbox_supervisor::flags::{check_command, checked_ttl, max_pause};
 use pickbox_supervisor::settings::Comparison;
+use pickbox_types::level::Level;
+use pickbox_types::services::{ServiceAction, ServiceOrder, ServiceParts, ServiceRecord};
 
 use self::placement::Placement;
 use self::request::Request;

@@ -5,8 +5,8 @@ use pickbox_base::exit::CliError;
 use pickbox_base::installed::service_place::SERVICES;
 use pickbox_base::text::subject;
 use pickbox_client::SharedFlags;
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::services::{ServiceOrder, ServiceRecord};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::services::{ServiceOrder, ServiceRecord};
 
 use super::request::Request;
 use crate::service::local::data::has_entries;

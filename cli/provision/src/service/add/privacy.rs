@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use pickbox_base::exit::CliError;
 use pickbox_base::installed::service_place::{Exposure, SERVICES, trusted_users};
-use pickbox_raft::terminal::shell_path;
-use pickbox_store::ignored::OWN;
+use pickbox_support::terminal::shell_path;
+use pickbox_types::ignored::OWN;
 
 use super::Addition;
 

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use pickbox_base::exit::CliError;
 use pickbox_base::text::duration::seconds;
-use pickbox_store::agreed::level::Level;
-use pickbox_store::services::{ServiceAction, ServiceOrder};
 use pickbox_supervisor::addresses::{AddressClaim, link_trouble};
 use pickbox_supervisor::flags::needs_upgrade;
 use pickbox_supervisor::{Member, Trial};
+use pickbox_types::level::Level;
+use pickbox_types::services::{ServiceAction, ServiceOrder};
 
 use super::{Addition, PATIENCE, Role, trial};
 use crate::service::control::after;

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use pickbox_base::Host;
 use pickbox_base::exit::CliError;
 use pickbox_base::installed::service_layout::ServiceLayout;
-use pickbox_store::services::ServiceParts;
 use pickbox_supervisor::full_name;
+use pickbox_types::services::ServiceParts;
 
 use super::checks::data_directory;
 use crate::service::local::unit_files::check_path;

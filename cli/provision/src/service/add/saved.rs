@@ -7,12 +7,13 @@ use std::time::Duration;
 use pickbox_base::Host;
 use pickbox_base::exit::CliError;
 use pickbox_base::installed::service_layout::ServiceLayout;
+use pickbox_base::steps::Transcript;
 use pickbox_base::systemd::{OFF_SWITCH, STANDBY_DROP_IN};
 use pickbox_client::{SharedFlags, physical};
-use pickbox_raft::terminal::shell_path;
-use pickbox_store::name::RelPath;
-use pickbox_store::services::ServiceParts;
 use pickbox_supervisor::settings::Comparison;
+use pickbox_support::terminal::shell_path;
+use pickbox_types::name::RelPath;
+use pickbox_types::services::ServiceParts;
 use serde::{Deserialize, Serialize};
 
 use super::placement::{Placement, named};
@@ -24,7 +25,6 @@ use crate::service::local::node::LocalNode;
 use crate::service::local::note::{Note, Stage};
 use crate::service::local::unit_files::DROP_IN;
 use crate::service::local::{self, settings};
-use pickbox_base::steps::Transcript;
 
 /// A service that a host runs or stands by for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use pickbox_base::installed::service_layout::DataMount;
 use pickbox_base::steps::{Procedure, Transcript};
 use pickbox_client::barrier::Barrier;
 use pickbox_setup::for_services::supervisor_unit;
-use pickbox_store::services::{ServiceAction, ServiceOrder};
+use pickbox_types::services::{ServiceAction, ServiceOrder};
 
 use super::surroundings::stopped_parts;
 use super::{Addition, PATIENCE, Role};

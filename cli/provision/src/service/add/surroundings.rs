@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use pickbox_base::Host;
-use pickbox_store::folder::processes;
+use pickbox_fs::processes;
 use pickbox_supervisor::engines::Container;
 use pickbox_supervisor::{Member, Members, Role, units_naming};
 

@@ -10,14 +10,13 @@ use pickbox_admin::table::bytes_words;
 use pickbox_base::Host;
 use pickbox_base::exit::CliError;
 use pickbox_base::files::{Directory, PRIVATE_DIRECTORY};
+use pickbox_base::installed::service_layout::is_same_directory;
+use pickbox_fs::processes::{mapped_below, written_below};
+use pickbox_supervisor::settings::ASIDE_SUFFIX;
 use rustix::fs::statvfs;
 use rustix::process::geteuid;
 
-use pickbox_supervisor::settings::ASIDE_SUFFIX;
-
 use super::cannot;
-use pickbox_base::installed::service_layout::is_same_directory;
-use pickbox_store::folder::processes::{mapped_below, written_below};
 
 /// The name of the copy in a staging directory.
 const COPY: &str = "data";

@@ -18,7 +18,7 @@ use std::path::Path;
 
 use pickbox_base::exit::CliError;
 use pickbox_base::files;
-use pickbox_store::services::is_service_name;
+use pickbox_types::services::is_service_name;
 
 /// The name of a service, from a word that may end with `.service`.
 pub(super) fn service_name(word: &str) -> Result<&str, CliError> {

@@ -12,19 +12,19 @@ use pickbox_base::installed::nodes::InstalledNode;
 use pickbox_base::installed::{chosen_node, installed_nodes};
 use pickbox_client::ask::fetch_status;
 use pickbox_client::barrier::Barrier;
+use pickbox_client::progress::with_progress;
 use pickbox_client::services::{change_service, fetch_listed, fetch_services};
 use pickbox_client::{Session, SharedFlags, physical};
-use pickbox_raft::clock;
+use pickbox_fs::bind_sources;
 use pickbox_setup::NodeService;
-use pickbox_store::folder::bind_sources;
-use pickbox_store::name::RelPath;
-use pickbox_store::requests::Freshness;
-use pickbox_store::services::{ServiceAction, ServiceParts, ServiceRecord};
+use pickbox_support::clock;
+use pickbox_types::name::RelPath;
+use pickbox_types::requests::Freshness;
+use pickbox_types::services::{ServiceAction, ServiceParts, ServiceRecord};
 
 use super::data::Staging;
 use crate::service::control::after;
 use crate::service::lookup::FoundService;
-use pickbox_client::progress::with_progress;
 
 /// How long a request is repeated during an election or a restart of the daemon, and the pause before that.
 const PATIENCE: Duration = Duration::from_secs(6);

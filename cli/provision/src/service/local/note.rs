@@ -11,8 +11,8 @@ use pickbox_base::exit::CliError;
 use pickbox_base::installed::host_files::HostFiles;
 use pickbox_base::installed::service_layout::{DataMount, NOTES, ServiceLayout, note_path};
 use pickbox_base::{Host, files};
-use pickbox_store::name::RelPath;
 use pickbox_supervisor::settings::Comparison;
+use pickbox_types::name::RelPath;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::node::LocalNode;

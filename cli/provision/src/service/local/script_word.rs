@@ -1,6 +1,6 @@
 //! Quotes a shell command as one word, the way a person would.
 
-use pickbox_raft::terminal::{is_misleading, shell_word};
+use pickbox_support::terminal::{is_misleading, shell_word};
 
 /// A word from which any POSIX shell reads the script. It keeps backticks, so it is not for a message that puts commands
 /// between those.

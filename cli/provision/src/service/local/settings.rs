@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use pickbox_base::Host;
 use pickbox_base::exit::CliError;
-use pickbox_store::name::RelPath;
 use pickbox_supervisor::addresses::ServiceAddress;
+use pickbox_types::name::RelPath;
 
 use super::environment_file::{decoded, encoded, value, with_continued_comments, with_value};
 use super::node::LocalNode;

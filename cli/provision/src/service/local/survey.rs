@@ -11,9 +11,9 @@ use std::sync::Arc;
 use pickbox_base::exit::CliError;
 use pickbox_base::files::Directory;
 use pickbox_client::physical;
-use pickbox_store::folder::Folder;
-use pickbox_store::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE, Ignored, RuleRef, Rules};
-use pickbox_store::name::{Name, RelPath};
+use pickbox_fs::Folder;
+use pickbox_types::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE, Ignored, RuleRef, Rules};
+use pickbox_types::name::{Name, RelPath};
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 
 use super::cannot;

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use pickbox_base::exit::CliError;
 use pickbox_base::systemd::OFF_SWITCH;
 use pickbox_base::{Host, files};
-use pickbox_raft::terminal::shell_word;
 use pickbox_setup::for_services::quoted;
 use pickbox_supervisor::{Member, Members, Role, uncover};
+use pickbox_support::terminal::shell_word;
 
 use super::note::Note;
 

@@ -259,7 +259,7 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use pickbox_base::installed::service_layout::ServiceLayout;
-    use pickbox_store::name::RelPath;
+    use pickbox_types::name::RelPath;
 
     use super::*;
 

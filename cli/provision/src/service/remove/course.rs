@@ -2,7 +2,7 @@
 //!
 //! Only one host may end up with the plain service, and it must be one with the newest data.
 
-use pickbox_store::services::{ServiceOrder, ServiceRecord};
+use pickbox_types::services::{ServiceOrder, ServiceRecord};
 
 use crate::service::local::note::Stage;
 
@@ -130,7 +130,7 @@ impl Sight {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_store::services::{Turn, TurnEnd};
+    use pickbox_types::services::{Turn, TurnEnd};
     use proptest::prelude::*;
     use proptest::sample::select;
 

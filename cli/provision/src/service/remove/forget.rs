@@ -1,13 +1,13 @@
 //! `pickbox service remove --node`: gives up a host that has lost a service, or no longer runs its supervisor.
 
 use pickbox_base::exit::CliError;
+use pickbox_base::steps::Transcript;
 use pickbox_client::SharedFlags;
-use pickbox_raft::terminal::shell_word;
-use pickbox_store::services::{HostTrouble, ServiceAction, ServiceOrder};
+use pickbox_support::terminal::shell_word;
+use pickbox_types::services::{HostTrouble, ServiceAction, ServiceOrder};
 
 use super::RemoveService;
 use crate::service::lookup::find;
-use pickbox_base::steps::Transcript;
 
 impl RemoveService {
     pub(super) fn forget_host(&self, node: &str, shared: &SharedFlags) -> Result<(), CliError> {

@@ -10,11 +10,10 @@ use std::time::Duration;
 use argh::{ArgsInfo, FromArgs};
 use pickbox_base::Host;
 use pickbox_base::exit::CliError;
-use pickbox_base::text::duration;
-use pickbox_base::text::subject;
+use pickbox_base::text::{duration, subject};
 use pickbox_client::{SharedFlags, find_service};
-use pickbox_store::requests::Freshness;
-use pickbox_store::services::{ServiceAction, ServiceOrder, ServiceRecord};
+use pickbox_types::requests::Freshness;
+use pickbox_types::services::{ServiceAction, ServiceOrder, ServiceRecord};
 
 pub(super) use self::course::Intent;
 use self::course::Sight;

@@ -6,9 +6,10 @@ use std::time::Duration;
 use pickbox_base::Host;
 use pickbox_base::exit::CliError;
 use pickbox_base::installed::service_layout::DataMount;
+use pickbox_base::steps::{Procedure, Transcript};
 use pickbox_client::barrier::Barrier;
-use pickbox_store::name::RelPath;
-use pickbox_store::services::{ServiceAction, ServiceOrder, ServiceRecord};
+use pickbox_types::name::RelPath;
+use pickbox_types::services::{ServiceAction, ServiceOrder, ServiceRecord};
 
 use super::course::{Contact, Course, Intent, Sight};
 use super::words;
@@ -19,7 +20,6 @@ use crate::service::local::note::{Note, Stage, sync_units};
 use crate::service::local::survey::Survey;
 use crate::service::local::{mounts, settings};
 use crate::service::lookup::FoundService;
-use pickbox_base::steps::{Procedure, Transcript};
 
 /// A little longer than the ticket of a standby outlasts its supervisor.
 const TICKET_END: Duration = Duration::from_secs(70);

@@ -2,8 +2,8 @@
 
 use pickbox_base::exit::CliError;
 use pickbox_base::installed::service_layout::DataMount;
-use pickbox_store::services::ServiceOrder;
 use pickbox_supervisor::Members;
+use pickbox_types::services::ServiceOrder;
 
 use super::course::{Contact, Course, Sight};
 use crate::service::add::surroundings::{listed, stopped_parts};

@@ -7,12 +7,12 @@ use pickbox_base::exit::CliError;
 use pickbox_client::service_parts::ServicePart;
 use pickbox_client::{LocatedService, Session};
 use pickbox_provision::service::RestoreService;
-use pickbox_raft::terminal::{shell_path, shell_word};
+use pickbox_raft_core::ids::Index;
 use pickbox_restore::Plan;
 use pickbox_restore::whole::WholeDirectory;
-use pickbox_store::files::Index;
-use pickbox_store::name::RelPath;
-use pickbox_store::services::ServiceOrder;
+use pickbox_support::terminal::{shell_path, shell_word};
+use pickbox_types::name::RelPath;
+use pickbox_types::services::ServiceOrder;
 
 use crate::shared::revert::services::{DataDirectory, ServiceScope};
 use crate::shared::revert::summary::counted;

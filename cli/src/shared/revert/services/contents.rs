@@ -9,9 +9,9 @@ use pickbox_base::exit::CliError;
 use pickbox_base::text::output::Progress;
 use pickbox_client::NodeClient;
 use pickbox_restore::{PathChange, Verb};
-use pickbox_store::content_id::ContentId;
-use pickbox_store::name::RelPath;
-use pickbox_store::record::Body;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::RelPath;
+use pickbox_types::record::Body;
 
 /// A file whose wanted content cannot be read.
 pub(super) struct LostContent {

@@ -10,11 +10,11 @@ use pickbox_base::text::{duration, time_text};
 use pickbox_client::moment::AtArgument;
 use pickbox_client::service_parts::{FolderServices, ServiceMatch, ServicePart};
 use pickbox_client::{NodeClient, Session};
+use pickbox_raft_core::ids::Index;
 use pickbox_restore::ChangeReader;
 use pickbox_restore::nearby::Towards;
-use pickbox_store::files::Index;
-use pickbox_store::name::RelPath;
-use pickbox_store::past::{At, ChangeQuery, ChangeScope, Moment};
+use pickbox_types::name::RelPath;
+use pickbox_types::past::{At, ChangeQuery, ChangeScope, Moment};
 
 use super::contents::ContentProbe;
 use super::moments::MomentSearch;

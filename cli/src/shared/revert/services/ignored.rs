@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 
 use pickbox_base::exit::CliError;
 use pickbox_client::NodeClient;
+use pickbox_raft_core::ids::Index;
 use pickbox_restore::whole::WholeDirectory;
 use pickbox_restore::{PathChange, Plan, Verb};
-use pickbox_store::files::Index;
-use pickbox_store::ignored::IGNORE_FILE;
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::record::Body;
+use pickbox_types::ignored::IGNORE_FILE;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::Body;
 
 use crate::shared::path_reports::{ignored_by, is_ignored_as_directory};
 

@@ -5,7 +5,7 @@ use std::fmt;
 use pickbox_client::Session;
 use pickbox_restore::whole::WholeDirectory;
 use pickbox_restore::{Plan, Verb};
-use pickbox_store::record::Body;
+use pickbox_types::record::Body;
 
 use crate::shared::revert::summary::counted;
 

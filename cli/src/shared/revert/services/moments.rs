@@ -8,11 +8,11 @@ use pickbox_admin::node::Freshness;
 use pickbox_base::exit::CliError;
 use pickbox_client::NodeClient;
 use pickbox_client::moment::AtArgument;
+use pickbox_raft_core::ids::Index;
 use pickbox_restore::nearby::{Towards, kept_versions};
 use pickbox_restore::restore::LaterItems;
-use pickbox_store::files::Index;
-use pickbox_store::name::RelPath;
-use pickbox_store::past::At;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::At;
 
 use super::contents::ContentProbe;
 use super::ignored::leave_out_ignored;

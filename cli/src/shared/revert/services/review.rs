@@ -10,10 +10,11 @@ use pickbox_base::text::output::say;
 use pickbox_base::text::time_text;
 use pickbox_client::NodeClient;
 use pickbox_client::service_parts::ServicePart;
+use pickbox_fs::processes::written_among;
 use pickbox_restore::whole::{Likeness, WholeDirectory};
 use pickbox_restore::{PathChange, Plan, Verb};
-use pickbox_store::name::RelPath;
-use pickbox_store::services::ServiceOrder;
+use pickbox_types::name::RelPath;
+use pickbox_types::services::ServiceOrder;
 
 use super::bars::{await_unlocked, is_locked_by_caller};
 use super::contents::{ContentProbe, LostContent};
@@ -24,7 +25,6 @@ use crate::shared::revert::hindrances::BARRIER;
 use crate::shared::revert::job::{JobRequest, JobRun};
 use crate::shared::revert::summary::{counted, explanation};
 use crate::shared::waiting::{flush_with_progress, wait_with_progress};
-use pickbox_store::folder::processes::written_among;
 
 /// The services that a plan concerns.
 #[derive(Default)]

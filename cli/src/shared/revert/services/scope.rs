@@ -1,7 +1,7 @@
 //! What `pickbox service restore` adds to a restore: it stops the service by itself, and can leave directories out.
 
-use pickbox_raft::terminal::shell_word;
-use pickbox_store::name::RelPath;
+use pickbox_support::terminal::shell_word;
+use pickbox_types::name::RelPath;
 
 /// One `--data` of a service.
 pub(crate) struct DataDirectory {

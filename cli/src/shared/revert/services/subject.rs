@@ -7,13 +7,13 @@ use pickbox_admin::{StatusReport, path_text};
 use pickbox_base::exit::CliError;
 use pickbox_client::Session;
 use pickbox_client::service_parts::{FolderServices, ServicePart};
-use pickbox_raft::terminal::shell_word;
+use pickbox_raft_core::ids::Index;
 use pickbox_restore::whole::WholeDirectory;
-use pickbox_store::files::Index;
-use pickbox_store::name::RelPath;
-use pickbox_store::pattern::Pattern;
-use pickbox_store::services::{ServiceOrder, ServiceRecord};
-use pickbox_store::writers::WriterStatus;
+use pickbox_support::terminal::shell_word;
+use pickbox_types::name::RelPath;
+use pickbox_types::pattern::Pattern;
+use pickbox_types::services::{ServiceOrder, ServiceRecord};
+use pickbox_types::writers::WriterStatus;
 
 use crate::shared::revert::job::JobRun;
 

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::name::Name;
 
 use super::net::{Dice, Live, Net, SMALL, content, node, path};
-use crate::contents::CutCopy;
-use crate::contents::{ContentCommand, ContentEvent, OfferRequest, OfferedFile, Quorum, Ticket};
-use crate::name::Name;
+use crate::contents::{
+    ContentCommand, ContentEvent, CutCopy, OfferRequest, OfferedFile, Quorum, Ticket,
+};
 
 fn offer_cut(net: &mut Net, files: u64) {
     for ticket in 0..files {

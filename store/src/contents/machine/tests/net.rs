@@ -3,21 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use pickbox_raft::core::ids::{Incarnation, NodeId};
+use pickbox_raft_core::ids::{Incarnation, NodeId};
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::name::RelPath;
+use pickbox_types::stat::{Kind, Stat};
+use pickbox_types::time::Time;
 
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
-use crate::contents::CutCopy;
 use crate::contents::machine::{
     Action, Done, Durability, Input, Machine, PullFailure, PullKey, Transit, UNSENT_ENDS_MAX,
 };
 use crate::contents::message::{Dialect, Message, SmallItem, Source};
 use crate::contents::{
-    ContentCommand, ContentEvent, EndedOffer, OfferRequest, OfferedFile, PIECE_BYTES_U64, Quorum,
-    Reading, Ticket, WINDOW_PIECES,
+    ContentCommand, ContentEvent, CutCopy, EndedOffer, OfferRequest, OfferedFile, PIECE_BYTES_U64,
+    Quorum, Reading, Ticket, WINDOW_PIECES,
 };
-use crate::folder::{Kind, Stat};
-use crate::name::RelPath;
-use crate::time::Time;
 
 pub(super) fn node(id: u64) -> NodeId {
     NodeId::new(id)

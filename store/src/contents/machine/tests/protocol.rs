@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
 
 use super::net::{Dice, Live, Net, SMALL, content, large, node, path};
 use crate::contents::machine::{Done, Durability, Input, Transit};
@@ -674,6 +674,6 @@ fn random_step(net: &mut Net, dice: &mut Dice, ticket: &mut u64) {
 }
 
 /// The hash depends on the size too, since one content has one size.
-fn sized(live: Live) -> crate::content_id::ContentId {
-    crate::content_id::ContentId::of(format!("{} {}", live.content, live.size).as_bytes())
+fn sized(live: Live) -> pickbox_types::content_id::ContentId {
+    pickbox_types::content_id::ContentId::of(format!("{} {}", live.content, live.size).as_bytes())
 }

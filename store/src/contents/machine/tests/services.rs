@@ -1,8 +1,9 @@
 //! The contents of a service do not queue behind others.
 
+use pickbox_types::zones::Zone;
+
 use super::net::{Net, content, large, node, path};
 use crate::contents::{ContentCommand, ContentEvent, FetchForm, OFFERS_PER_PEER_MAX};
-use crate::zones::Zone;
 
 /// The bytes that travel between two nodes until something has happened.
 fn bytes_until(net: &mut Net, is_done: impl Fn(&Net) -> bool) -> u64 {

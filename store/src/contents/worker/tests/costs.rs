@@ -3,15 +3,15 @@
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt, MetadataExt};
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::interim::InterimVersion;
+use pickbox_types::name::RelPath;
 use pickbox_types::sqlite::{HEADER_BYTES, example_database};
 
 use super::rig::{Cluster, MIB, name};
-use crate::content_id::ContentId;
 use crate::contents::chunks::tests::noise;
 use crate::contents::costs::{HASHED, SYNCS};
 use crate::contents::worker::TurnResult;
-use crate::interim::InterimVersion;
-use crate::name::RelPath;
 
 /// The bytes that this thread has read from files, and written to them.
 fn copied() -> [usize; 2] {

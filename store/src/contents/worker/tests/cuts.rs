@@ -2,13 +2,12 @@
 
 use std::fs;
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::RelPath;
 
 use super::rig::{Cluster, bytes, name};
-use crate::content_id::ContentId;
-use crate::contents::CutCopy;
-use crate::contents::{ContentCommand, OfferedFile, Ticket};
-use crate::name::RelPath;
+use crate::contents::{ContentCommand, CutCopy, OfferedFile, Ticket};
 
 #[test]
 fn a_copy_of_any_size_reaches_the_peer_and_the_history_of_a_writer_that_counts() {

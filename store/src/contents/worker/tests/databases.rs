@@ -4,11 +4,11 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::time::{Duration, SystemTime};
 
+use pickbox_types::content_id::ContentId;
 use pickbox_types::sqlite::wal::example_wal;
 
 use super::costs::{database, read_by_each};
 use super::rig::{Cluster, MIB, name};
-use crate::content_id::ContentId;
 use crate::contents::{ContentEvent, CopyEffort, Reading, Ticket};
 
 const BYTES: usize = 8 * MIB;

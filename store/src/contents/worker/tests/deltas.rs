@@ -4,10 +4,10 @@ use std::fs;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::content_id::ContentId;
 
 use super::rig::{Cluster, MIB};
-use crate::content_id::ContentId;
 use crate::contents::chunk_index::CHUNK_INDEX;
 use crate::contents::chunks::CHUNK_BYTES_MAX;
 use crate::contents::chunks::tests::{noise, split};

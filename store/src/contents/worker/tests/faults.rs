@@ -5,11 +5,11 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use pickbox_raft::bulk::BulkEvent;
-use pickbox_raft::clock;
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
+use pickbox_support::clock;
+use pickbox_types::content_id::ContentId;
 
 use super::rig::{Cluster, MIB, node};
-use crate::content_id::ContentId;
 use crate::contents::chunks::tests::{noise, split};
 use crate::contents::chunks::{CHUNK_BYTES_MAX, Chunk};
 use crate::contents::message::{Message, decode};

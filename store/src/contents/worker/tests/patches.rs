@@ -4,16 +4,16 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::RelPath;
 
 use super::rig::{Cluster, name};
-use crate::content_id::ContentId;
 use crate::contents::chunks::tests::noise;
 use crate::contents::machine::STALL;
 use crate::contents::{
     ContentCommand, ContentEvent, CutCopy, FetchForm, OfferedFile, Reading, Ticket,
 };
-use crate::name::RelPath;
 use crate::patches::PatchStore;
 use crate::patches::tests::{import, tree_id, write_patch};
 

@@ -8,12 +8,18 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
+use pickbox_fs::Folder;
 use pickbox_raft::bulk::{BulkError, BulkEvent};
-use pickbox_raft::clock;
-use pickbox_raft::core::ids::{Incarnation, Index, NodeId};
+use pickbox_raft_core::ids::{Incarnation, Index, NodeId};
+use pickbox_support::clock;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::history_rows::HistoryKey;
+use pickbox_types::interim::InterimVersion;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::Body;
+use pickbox_types::stat::Stat;
 use tempfile::TempDir;
 
-use crate::content_id::ContentId;
 use crate::contents::chunk_index::ChunkIndex;
 use crate::contents::history::HistoryStore;
 use crate::contents::message::{Dialect, VERSION};
@@ -24,14 +30,9 @@ use crate::contents::{
     ContentCommand, ContentEvent, FetchForm, OfferRequest, OfferedFile, Quorum, Reading, Ticket,
     WINDOW_PIECES,
 };
-use crate::folder::{Folder, Stat};
-use crate::history_rows::HistoryKey;
 use crate::index::IndexError;
-use crate::interim::InterimVersion;
 use crate::locate::{Catalog, LocalFile};
-use crate::name::{Name, RelPath};
 use crate::placed::LocalId;
-use crate::record::Body;
 
 pub(super) const MIB: usize = 1 << 20;
 

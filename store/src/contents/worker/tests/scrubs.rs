@@ -3,12 +3,13 @@
 use std::fs;
 use std::time::Duration;
 
+use pickbox_types::content_id::ContentId;
+use pickbox_types::scrub::{ScrubKind, ScrubReport};
+
 use super::rig::{Cluster, MIB};
-use crate::content_id::ContentId;
 use crate::contents::chunks::tests::{noise, split};
 use crate::contents::worker::scrubber::Scrubber;
 use crate::contents::{ContentCommand, ContentEvent};
-use crate::scrub::{ScrubKind, ScrubReport};
 
 fn check(cluster: &mut Cluster, kind: ScrubKind) -> ScrubReport {
     cluster.command(1, ContentCommand::Scrub(kind));

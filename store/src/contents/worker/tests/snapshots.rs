@@ -2,10 +2,10 @@
 
 use std::fs;
 
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
+use pickbox_types::content_id::ContentId;
 
 use super::rig::{Cluster, MIB, bytes};
-use crate::content_id::ContentId;
 use crate::contents::{ContentCommand, ContentEvent, Reading, Ticket};
 
 fn cluster(nodes: u64, reading: Reading) -> Cluster {

@@ -4,11 +4,12 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 
 use pickbox_raft::bulk::BulkEvent;
-use pickbox_raft::clock;
-use pickbox_raft::core::ids::Index;
+use pickbox_raft_core::ids::Index;
+use pickbox_support::clock;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::RelPath;
 
 use super::rig::{Cluster, bytes, name, node};
-use crate::content_id::ContentId;
 use crate::contents::history::{HistoryObject, HistorySize, HistoryStore, Stored};
 use crate::contents::machine::PullKey;
 use crate::contents::remnants::SUCCESSOR_WAIT;
@@ -16,7 +17,6 @@ use crate::contents::staging::{Integrity, Partial, recover, staged_name};
 use crate::contents::{
     ContentCommand, ContentEvent, FetchFailure, OfferedFile, PIECE_BYTES, Ticket,
 };
-use crate::name::RelPath;
 
 #[test]
 fn a_large_file_reaches_both_peers_byte_for_byte() {
@@ -278,7 +278,7 @@ fn history_takes_the_inode_and_drops_the_oldest_first() {
     let dir = cluster.open(1, "history").dir(&RelPath::root()).unwrap();
     assert_eq!(HistoryStore::open(dir).unwrap().held(), held(2), "counted anew at a start");
     assert_eq!(
-        history.trim(&index, crate::time::Time::default()).unwrap().count,
+        history.trim(&index, pickbox_types::time::Time::default()).unwrap().count,
         0,
         "it is within its share"
     );

@@ -2,19 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::{Index, NodeId};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::cut_part::{CutPart, first_part};
+use pickbox_types::files::Step;
+use pickbox_types::name::RelPath;
+use pickbox_types::op::{Incoming, Op};
+use pickbox_types::record::Body;
+use pickbox_types::stat::Stat;
+use pickbox_types::time::Time;
 
-use crate::content_id::ContentId;
 use crate::contents::{Quorum, Ticket, UNREADABLE};
-use crate::cut_part::{CutPart, first_part};
 use crate::engine::clients::pending_transactions::Part;
 use crate::engine::cuts::sealed::{CutContent, CutFile, SealedCut, SendFailure};
-use crate::files::{Index, Step};
-use crate::folder::Stat;
-use crate::name::RelPath;
-use crate::op::{Incoming, Op};
-use crate::record::Body;
-use crate::time::Time;
 
 /// A cut that is being sent.
 #[derive(Debug)]

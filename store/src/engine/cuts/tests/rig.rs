@@ -4,39 +4,40 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_fs::simulated::FileSystem;
+use pickbox_fs::{Dir, Folder, Found};
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::cuts::marks::{CutMark, Suspicion};
+use pickbox_types::cuts::{CutMode, PauseAnswer, PauseMessage, PauseStep};
+use pickbox_types::files;
+use pickbox_types::ignored::Ignored;
+use pickbox_types::kept_cuts::GuardTerms;
+use pickbox_types::level::Level;
+use pickbox_types::locks::LockOp;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::observation::{Question, WatchRequest};
+use pickbox_types::op::{Op, Outcome};
+use pickbox_types::owner::OwnerRule;
+use pickbox_types::pattern::Pattern;
+use pickbox_types::reconcile::Base;
+use pickbox_types::record::{Body, FileId};
+use pickbox_types::requests::{Answer, Freshness, Query, Request};
+use pickbox_types::rules::RuleChange;
+use pickbox_types::stat::Stat;
+use pickbox_types::xattr::Xattrs;
 
-use crate::agreed::level::Level;
 use crate::agreed::world::{World, rel};
-use crate::content_id::ContentId;
 use crate::contents::Quorum;
-use crate::cuts::marks::{CutMark, Suspicion};
-use crate::cuts::{CutMode, PauseAnswer, PauseMessage, PauseStep};
 use crate::engine::cuts::{Condition, CutEffect, CutEvent, CutView, Cuts, noted_turns};
 use crate::engine::fatal::Fatal;
 use crate::engine::rows::journal_file::JournalFile;
 use crate::engine::rows::{RowReader, Rows};
 use crate::engine::sightings::left_out::AllLeftOut;
-use crate::files;
-use crate::folder::simulated::FileSystem;
-use crate::folder::{Dir, Folder, Found, Stat};
-use crate::ignored::Ignored;
 use crate::index::Index;
-use crate::kept_cuts::GuardTerms;
-use crate::locks::LockOp;
-use crate::name::{Name, RelPath};
-use crate::observation::{Question, WatchRequest};
-use crate::op::{Op, Outcome};
-use crate::owner::OwnerRule;
 use crate::patches::PatchStore;
-use crate::pattern::Pattern;
 use crate::placed::{LocalId, Placed, Seen};
-use crate::reconcile::Base;
-use crate::record::{Body, FileId};
-use crate::requests::{Answer, Freshness, Query, Request};
-use crate::rules::RuleChange;
 use crate::securing::Obstacle;
-use crate::xattr::Xattrs;
 
 pub(super) const TOKEN: files::Index = files::Index::new(3);
 
@@ -269,10 +270,10 @@ impl CutView for Host {
 
     fn guard_terms(&self) -> GuardTerms {
         GuardTerms {
-            deletions: crate::breaker::HoldRule::Off,
-            overwrites: crate::brake::BrakeRule::Off,
-            room: crate::brake::HistoryRoom::default(),
-            size: crate::breaker::FolderSize {
+            deletions: pickbox_types::breaker::HoldRule::Off,
+            overwrites: pickbox_types::brake::BrakeRule::Off,
+            room: pickbox_types::brake::HistoryRoom::default(),
+            size: pickbox_types::breaker::FolderSize {
                 now_ms: self.now_ms,
                 files: 0,
                 newest: FileId::ROOT,

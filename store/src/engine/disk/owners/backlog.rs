@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pickbox_types::time::Time;
 use rustix::io::Errno;
 
 use crate::placed::LocalId;
-use crate::time::Time;
 
 /// Least time between two attempts for a row. Each row that waits adds a millisecond, which bounds the load.
 const RETRY_MS: u64 = 1_000;

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::access_list::Principal;
+use pickbox_types::owner::{Account, AccountKind, OwnerRule};
 
-use crate::access_list::Principal;
 use crate::engine::databases::reading::author_of_base;
-use crate::owner::{Account, AccountKind, OwnerRule};
 use crate::placed::{Placed, Seen};
 
 /// One way in which files use an account of the log.

@@ -1,21 +1,23 @@
 //! Gives files the numbers that their accounts have now. A correction is made in place and changes no words of a row, so
 //! it is independent of the log, of unsent edits and of cuts.
 
+use pickbox_fs::{Dir, FolderError};
+use pickbox_types::access_list::{AccessList, Lists, Principal, RIGHTS};
+use pickbox_types::name::Name;
+use pickbox_types::owner::{AccountKind, Ids};
+use pickbox_types::record::Attributes;
+use pickbox_types::stat::{Kind, Stat};
+
 use super::Owners;
 use super::backlog::Delay;
 use super::census::AccountUse;
 use super::verdicts::Verdict;
-use crate::access_list::{AccessList, Lists, Principal, RIGHTS};
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::row_view::is_unchanged;
 use crate::engine::sightings::attributes::AttributesUnknown;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Kind, Stat};
-use crate::name::Name;
-use crate::owner::{AccountKind, Ids};
 use crate::placed::{LocalId, Placed, Seen};
-use crate::record::Attributes;
 use crate::sqlite::files::may_be_database;
 
 /// Rows that one pass searches.

@@ -1,10 +1,11 @@
 //! Keeps the number that stands for a missing account from being sent when it turns up in another row.
 
+use pickbox_types::name::RelPath;
+use pickbox_types::owner::{AccountKind, OwnerRule};
+
 use crate::engine::disk::foreign_group::SET_GROUP_ID;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::name::RelPath;
-use crate::owner::{AccountKind, OwnerRule};
 use crate::placed::{LocalId, Placed, Seen};
 
 /// Takes over the account for which `other` has the same number.

@@ -4,15 +4,16 @@
 //! gets another name, as by `usermod -l`: by its files, by their next versions, and by the entries to which the kernel
 //! would pass it on.
 
+use pickbox_fs::{AccountUnknown, KeptNumbers};
+use pickbox_types::access_list::{Lists, Principal};
+use pickbox_types::owner::{Account, AccountKind, Ids, Owner};
+use pickbox_types::record::{FileId, Record};
+
 use super::Owners;
 use super::census::AccountUse;
-use crate::access_list::{Lists, Principal};
 use crate::engine::disk::foreign_group::SET_GROUP_ID;
 use crate::engine::state::Engine;
-use crate::folder::{AccountUnknown, KeptNumbers};
-use crate::owner::{Account, AccountKind, Ids, Owner};
 use crate::placed::{LocalId, Placed, Seen};
-use crate::record::{FileId, Record};
 
 impl Owners {
     /// Notes that files get this number in place of a missing account. A bare number stands for itself.

@@ -2,22 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_raft::terminal::{shell_path, shell_word};
+use pickbox_support::terminal::{shell_path, shell_word};
+use pickbox_types::access_list::Principal;
+use pickbox_types::alarm::Alarm;
+use pickbox_types::name::RelPath;
+use pickbox_types::owner::AccountKind;
+use pickbox_types::problem_kind::ProblemKind;
+use pickbox_types::why::{PendingWork, Reason, errno_words};
 
 use super::Owners;
 use super::backlog::Delay;
 use super::census::AccountUse;
 use super::verdicts::Verdict;
-use crate::access_list::Principal;
-use crate::alarm::Alarm;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::state::Engine;
-use crate::name::RelPath;
-use crate::owner::AccountKind;
 use crate::placed::LocalId;
-use crate::problem_kind::ProblemKind;
-use crate::why::{PendingWork, Reason, errno_words};
 
 /// Accounts, and files, that a report names.
 const NAMED_MAX: usize = 6;

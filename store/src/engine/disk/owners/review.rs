@@ -1,15 +1,16 @@
 //! Keeps the census up to date, and compares it with the accounts of this host.
 
+use pickbox_fs::{AccountUnknown, FolderError, LocalAccount, Properties, UNFINISHED_FILE};
+use pickbox_types::level::Level;
+use pickbox_types::name::Name;
+use pickbox_types::owner::{Account, AccountKind};
+
 use super::Owners;
 use super::census::{AccountUse, Census};
 use super::stand_ins::{Renumbering, StandIns};
 use super::verdicts::Verdict;
-use crate::agreed::level::Level;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::folder::{AccountUnknown, FolderError, LocalAccount, Properties, UNFINISHED_FILE};
-use crate::name::Name;
-use crate::owner::{Account, AccountKind};
 use crate::placed::{LocalId, Placed};
 
 impl Owners {

@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use pickbox_fs::{AccountUnknown, Accounts, Dir, FolderError};
+use pickbox_types::access_list::{AccessList, Principal};
+use pickbox_types::owner::{Account, AccountKind};
 use serde::{Deserialize, Serialize};
 
 use super::census::{AccountUse, Census};
-use crate::access_list::{AccessList, Principal};
 use crate::background::Background;
-use crate::folder::{AccountUnknown, Accounts, Dir, FolderError};
-use crate::owner::{Account, AccountKind};
 use crate::state_file::{self, Survives};
 
 /// The file in the state directory that holds [`Notes`].

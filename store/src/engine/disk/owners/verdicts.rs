@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pickbox_fs::{Accounts, LocalAccount};
+use pickbox_types::access_list::Principal;
+
 use super::census::AccountUse;
-use crate::access_list::Principal;
 use crate::engine::clock::TICK_MS;
-use crate::folder::{Accounts, LocalAccount};
 
 /// Time between two checks of the local tables while an account is missing, or a number has no name.
 const WATCHFUL_MS: u64 = 2_000;

@@ -1,7 +1,7 @@
 //! Receives the state from another node and installs it.
 
 use pickbox_raft::api::Command;
-use pickbox_raft::core::ids::{Index as LogIndex, LogPosition, NodeId};
+use pickbox_raft_core::ids::{Index as LogIndex, LogPosition, NodeId};
 
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::catchup::receiver::StateReceiver;

@@ -1,6 +1,6 @@
 //! A state that is being received.
 
-use pickbox_raft::core::ids::{LogPosition, NodeId};
+use pickbox_raft_core::ids::{LogPosition, NodeId};
 
 use crate::engine::peer_message::PeerMessage;
 use crate::index::{Cursor, Importer};

@@ -1,6 +1,6 @@
 //! Sends the state to other nodes.
 
-use pickbox_raft::core::ids::{LogPosition, NodeId};
+use pickbox_raft_core::ids::{LogPosition, NodeId};
 
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::catchup::sender::{PAGES_PER_PASS_MAX, PageRequest, StateSender};

@@ -1,6 +1,6 @@
 //! The transfer of a state to one peer.
 
-use pickbox_raft::core::ids::LogPosition;
+use pickbox_raft_core::ids::LogPosition;
 
 use crate::index::{Cursor, PAGE_BYTES_MAX, Snapshot};
 

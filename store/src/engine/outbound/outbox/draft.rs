@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 
 use foldhash::{HashMap, HashSet};
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::ignored::Ignored;
+use pickbox_types::name::RelPath;
+use pickbox_types::op::{CHANGE_BYTES_MAX, Location, Note, OPS_MAX, Op, Parent};
+use pickbox_types::record::{Body, FileId};
 
 use crate::engine::deletions::overwrite_count::DraftCount;
 use crate::engine::order::chains::Needs;
 use crate::engine::outbound::in_flight::Flight;
-use crate::ignored::Ignored;
-use crate::name::RelPath;
-use crate::op::{CHANGE_BYTES_MAX, Location, Note, OPS_MAX, Op, Parent};
 use crate::placed::LocalId;
-use crate::record::{Body, FileId};
 
 /// The encoded size of an operation besides its path and its bytes, rounded up.
 const OP_OVERHEAD_BYTES: usize = 512;

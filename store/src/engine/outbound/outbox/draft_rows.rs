@@ -2,11 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::name::{Name, PATH_BYTES_MAX};
+use pickbox_types::op::{Incoming, Keep, Location, Note, OPS_MAX, Op, Parent};
+use pickbox_types::reconcile::{Decision, Part, Parts, merged_attributes, reconcile};
+use pickbox_types::record::{Body, FileId, Record};
 
 use super::draft::Draft;
 use super::order::{Dependency, Drafted};
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::engine::fatal::Fatal;
 use crate::engine::git::tables::TableDeletion;
 use crate::engine::inbound::out_of_sight::temporary_name;
@@ -16,12 +20,8 @@ use crate::engine::pending::reason::{Blocker, Delay};
 use crate::engine::row_view::Actual;
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
-use crate::name::{Name, PATH_BYTES_MAX};
-use crate::op::{Incoming, Keep, Location, Note, OPS_MAX, Op, Parent};
 use crate::placed::journal::{DiskFacts, OperationKind, ProposedRow};
 use crate::placed::{LocalId, Placed, Seen};
-use crate::reconcile::{Decision, Part, Parts, merged_attributes, reconcile};
-use crate::record::{Body, FileId, Record};
 
 impl Engine {
     /// Puts a row into a draft that has everything that the row needs. If another row needs its name, its content

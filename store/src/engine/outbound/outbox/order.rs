@@ -13,11 +13,12 @@
 //! other in a ring, when two names are swapped or a directory moves into its successor. Then one thing steps aside to a
 //! temporary name, and moves to its own place at the end of the same change.
 
+use pickbox_types::name::{DEPTH_MAX, Name};
+use pickbox_types::reconcile::Part;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::pending::reason::{Blocker, Delay};
-use crate::name::{DEPTH_MAX, Name};
 use crate::placed::LocalId;
-use crate::reconcile::Part;
 
 /// The change of a thing that the log needs, so that it has the thing as this disk does.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,5 +1,9 @@
 //! Answers the questions that the order of a change asks about the log and this disk.
 
+use pickbox_types::name::Name;
+use pickbox_types::reconcile::{Agreed, Base, Part};
+use pickbox_types::record::{Body, FileId};
+
 use super::draft::Draft;
 use super::order::{
     Dependency, Drafted, LoggedState, Places, PlannedChange, Standing, TreeKind, draft_first,
@@ -8,10 +12,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::pending::reason::Blocker;
 use crate::engine::state::Engine;
 use crate::folder;
-use crate::name::Name;
 use crate::placed::{LocalId, Placed};
-use crate::reconcile::{Agreed, Base, Part};
-use crate::record::{Body, FileId};
 
 /// The engine and the draft that it works on.
 #[derive(Debug)]

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft_core::ids::NodeId;
+use pickbox_types::op::{Change, Op, Outcome};
+use pickbox_types::record::{Body, FileId};
 
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::op::{Change, Op, Outcome};
-use crate::record::{Body, FileId};
 
 /// A host that has not written to a file for so long has stopped.
 const WINDOW_MS: u64 = 10 * 60 * 1_000;

@@ -6,8 +6,7 @@
 //! part of it that is less than sixty minutes ago.
 
 use foldhash::HashMap;
-
-use crate::name::RelPath;
+use pickbox_types::name::RelPath;
 
 /// Most paths with a count.
 const PATHS_MAX: usize = 256;

@@ -7,9 +7,9 @@
 //! hand never waits. Each node applies this limit before it proposes; it does not affect how entries are applied.
 
 use foldhash::HashMap;
+use pickbox_types::name::RelPath;
 
 use crate::engine::outbound::budget::{Budget, Rate};
-use crate::name::RelPath;
 
 /// Most paths with a stored budget. Those that spent least are dropped first.
 const PATHS_MAX: usize = 4_096;

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pickbox_types::ignored::{Rules, is_ignore_file};
+use pickbox_types::op::Change;
+use pickbox_types::record::{Body, FileId, Record};
+
 use crate::agreed::Touched;
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::ignoring::RuleChange;
 use crate::engine::state::Engine;
-use crate::ignored::{Rules, is_ignore_file};
-use crate::op::Change;
-use crate::record::{Body, FileId, Record};
 
 fn has_rules(record: &Record) -> bool {
     is_ignore_file(&record.name) && matches!(record.body, Body::File { .. })

@@ -1,9 +1,10 @@
 //! Copies ignored files and small ignored directories within the folder, with their owners, rights and times.
 
-use crate::folder::{Dir, FolderError, Kind, Properties, Stat};
-use crate::lease::Lease;
-use crate::name::Name;
-use crate::xattr::Xattrs;
+use pickbox_fs::lease::Lease;
+use pickbox_fs::{Dir, FolderError, Properties};
+use pickbox_types::name::Name;
+use pickbox_types::stat::{Kind, Stat};
+use pickbox_types::xattr::Xattrs;
 
 /// The most entries and bytes of one copy. The engine does nothing else meanwhile.
 const ENTRIES_MAX: usize = 1_024;

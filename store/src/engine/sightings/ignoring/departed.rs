@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use pickbox_types::ignored::{Ignored, Rules};
+use pickbox_types::name::RelPath;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::sightings::ignoring::pins::DirectoryKey;
-use crate::ignored::{Ignored, Rules};
-use crate::name::RelPath;
 
 /// The most directories that have left their paths and are not found yet.
 const DEPARTED_MAX: usize = 16_384;

@@ -5,6 +5,12 @@
 
 use std::sync::Arc;
 
+use pickbox_fs::{Dir, FolderError, Found, ListedEntry};
+use pickbox_types::ignored::{Ignored, RuleRef, is_ignore_file};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::rules::{IgnoredFiles, Unignoring};
+use pickbox_types::stat::Kind;
+use pickbox_types::time::Time;
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
@@ -15,12 +21,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::sightings::ignoring::departed::{FORMER_PATHS_MAX, FormerPath};
 use crate::engine::sightings::ignoring::pins::{DirectoryKey, Home, Pin};
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Found, Kind, ListedEntry};
-use crate::ignored::{Ignored, RuleRef, is_ignore_file};
-use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed};
-use crate::rules::{IgnoredFiles, Unignoring};
-use crate::time::Time;
 
 /// Who gave a directory its new path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,14 +6,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::content_id::ContentId;
+use pickbox_fs::{FolderError, Found};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE, Ignored, Rules, is_ignore_file};
+use pickbox_types::name::Name;
+use pickbox_types::stat::Kind;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::ignoring::ignore_state::is_directory;
 use crate::engine::sightings::ignoring::undecodable::is_new_file;
 use crate::engine::state::Engine;
-use crate::folder::{FolderError, Found, Kind};
-use crate::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE, Ignored, Rules, is_ignore_file};
-use crate::name::Name;
 use crate::placed::{LocalId, Placed};
 
 impl Engine {

@@ -1,11 +1,12 @@
 //! The rows that ignore rules exempt from the check for forgotten work.
 
+use pickbox_types::name::RelPath;
+use pickbox_types::record::Body;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::ignoring::ignore_state::is_directory;
 use crate::engine::state::Engine;
-use crate::name::RelPath;
 use crate::placed::{LocalId, Placed};
-use crate::record::Body;
 
 /// Why a row may differ from the log while no work is pending for it.
 #[derive(Debug)]

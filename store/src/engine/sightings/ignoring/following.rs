@@ -5,7 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pickbox_fs::{Dir, Found};
+use pickbox_types::hasher::Digest;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::op::{Change, Note, Op};
+use pickbox_types::record::Body;
+use pickbox_types::rules::Following;
 use pickbox_types::sqlite::SideFile;
+use pickbox_types::stat::{Kind, Stat};
 
 use crate::agreed::Touched;
 use crate::contents::file_hash::hash_file;
@@ -17,13 +24,7 @@ use crate::engine::sightings::ignoring::homecoming::{Homecoming, Prospect};
 use crate::engine::sightings::ignoring::pins::Home;
 use crate::engine::sightings::ignoring::trails::{EntryKey, Stamp, Trail};
 use crate::engine::state::Engine;
-use crate::folder::{Dir, Found, Kind, Stat};
-use crate::hasher::Digest;
-use crate::name::{Name, RelPath};
-use crate::op::{Change, Note, Op};
 use crate::placed::LocalId;
-use crate::record::Body;
-use crate::rules::Following;
 
 /// Entries that `status` names, of those that were copied and of those that were left.
 const NAMED_MAX: usize = 10;

@@ -3,6 +3,8 @@
 //! Until the search of such a *gap* succeeds, each new entry in it is judged by the former rules when the watcher
 //! reports it. So nothing is released by a failed listing, and nothing else waits for one.
 
+use pickbox_types::name::{DEPTH_MAX, Name, RelPath};
+use pickbox_types::stat::Kind;
 use serde::{Deserialize, Serialize};
 
 use super::Lost;
@@ -11,8 +13,6 @@ use super::departures::{MovedBy, Pinning, Search, joined};
 use super::pins::{DirectoryKey, HOME_MS};
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::folder::Kind;
-use crate::name::{DEPTH_MAX, Name, RelPath};
 use crate::placed::{LocalId, Placed};
 use crate::state_file::{self, Survives};
 

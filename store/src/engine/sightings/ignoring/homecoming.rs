@@ -8,6 +8,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pickbox_fs::Dir;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::{Body, Record};
+use pickbox_types::stat::Kind;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason, or_waits};
@@ -17,10 +22,7 @@ use crate::engine::sightings::ignoring::departures::joined;
 use crate::engine::sightings::ignoring::pins::{DirectoryKey, Home, Pin};
 use crate::engine::sightings::ignoring::trails::Trail;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, Kind};
-use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed};
-use crate::record::{Body, Record};
 
 /// More rows than any directory has below it.
 const ROWS_MAX: usize = 1 << 30;
@@ -301,7 +303,7 @@ impl Engine {
             name: model.name.clone(),
             body: Body::Directory,
             attributes: seen.attributes(),
-            version: crate::record::VersionVector::default(),
+            version: pickbox_types::record::VersionVector::default(),
             author: self.me,
             changed: self.index.position().index,
             named: self.index.position().index,

@@ -1,8 +1,9 @@
 //! What the rules mean for one row.
 
-use crate::folder::Kind;
+use pickbox_types::record::Body;
+use pickbox_types::stat::Kind;
+
 use crate::placed::Placed;
-use crate::record::Body;
 
 /// What the rules mean for a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

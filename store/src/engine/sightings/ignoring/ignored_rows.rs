@@ -1,16 +1,18 @@
 //! What the rules mean for single files, and what follows for their rows and for placing them.
 
+use pickbox_fs::{Dir, FolderError, Found};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::observation;
+use pickbox_types::reconcile::{Decision, Part, reconcile};
+use pickbox_types::record::{Body, FileId, Record};
+use pickbox_types::stat::Kind;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason, or_waits};
 use crate::engine::row_view::Actual;
 use crate::engine::sightings::ignoring::ignore_state::{IgnoreState, is_directory};
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Found, Kind};
-use crate::name::{Name, RelPath};
-use crate::observation;
 use crate::placed::{LocalId, Placed};
-use crate::reconcile::{Decision, Part, reconcile};
-use crate::record::{Body, FileId, Record};
 
 impl Engine {
     /// What the rules mean for a row.

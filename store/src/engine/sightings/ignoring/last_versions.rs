@@ -4,12 +4,13 @@
 
 use std::collections::VecDeque;
 
-use crate::content_id::ContentId;
+use pickbox_fs::File;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::hasher::ContentCheck;
+use pickbox_types::name::{Name, RelPath};
+
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::folder::File;
-use crate::hasher::ContentCheck;
-use crate::name::{Name, RelPath};
 use crate::placed::Placed;
 
 /// The copy in staging. A start removes it, like any draft.

@@ -3,12 +3,14 @@
 
 use std::sync::Arc;
 
+use pickbox_fs::{Dir, FolderError, Found, SocketState};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::rules::IgnoredFiles;
+use pickbox_types::stat::Kind;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Found, Kind, SocketState};
-use crate::name::{Name, RelPath};
 use crate::placed::LocalId;
-use crate::rules::IgnoredFiles;
 
 /// A step of removing a disposable tree.
 #[derive(Debug)]

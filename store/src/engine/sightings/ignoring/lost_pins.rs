@@ -6,28 +6,29 @@
 
 use std::sync::Arc;
 
+use pickbox_fs::{Dir, Found};
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::history_rows::HistoryFilter;
+use pickbox_types::ignored::work_files::rpm_digits;
+use pickbox_types::ignored::{IGNORE_FILE, Ignored, Rules, is_ignore_file, is_own};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::past::ChangeNote;
+use pickbox_types::record::Body;
+use pickbox_types::rules::Unignoring;
+use pickbox_types::stat::{Kind, Stat};
+use pickbox_types::time::Time;
+use pickbox_types::writers::Reach;
 use serde::{Deserialize, Serialize};
 
 use super::departed::FormerPath;
 use super::departures::{MovedBy, Pinning};
 use super::gaps::Unsearched;
 use super::pins::DirectoryKey;
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::was_there;
 use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, Found, Kind, Stat};
-use crate::history_rows::HistoryFilter;
-use crate::ignored::work_files::rpm_digits;
-use crate::ignored::{IGNORE_FILE, Ignored, Rules, is_ignore_file, is_own};
-use crate::name::{Name, RelPath};
-use crate::past::ChangeNote;
 use crate::placed::LocalId;
-use crate::record::Body;
-use crate::rules::Unignoring;
-use crate::time::Time;
-use crate::writers::Reach;
 
 /// The row of the engine's table with the [`PinLoss`]. It exists until the search is complete and its pins are stored.
 const LOSS_ROW: &str = "pins_lost";
@@ -293,10 +294,10 @@ impl Engine {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_fs::Folder;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::folder::Folder;
 
     proptest! {
         #[test]

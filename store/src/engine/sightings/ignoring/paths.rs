@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use pickbox_types::ignored::{BadLine, IGNORE_FILE, IGNORE_FILES_MAX, Ignored, RuleRef};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::FileId;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::{Outgoing, WatchRequest};
 use crate::engine::state::Engine;
-use crate::ignored::{BadLine, IGNORE_FILE, IGNORE_FILES_MAX, Ignored, RuleRef};
-use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed};
-use crate::record::FileId;
 
 impl Engine {
     /// The line that ignores a path of the log, if one does. STATUS, WHY and refusals name it.

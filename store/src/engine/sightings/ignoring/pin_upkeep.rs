@@ -3,9 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use pickbox_raft::terminal::shell_word;
+use pickbox_fs::Found;
+use pickbox_support::terminal::shell_word;
+use pickbox_types::ignored::line_for;
+use pickbox_types::level::Level;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::rules::{Assignment, Unignoring};
 
-use crate::agreed::level::Level;
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::ignoring::departures::Pinning;
 use crate::engine::sightings::ignoring::pins::{
@@ -13,11 +17,7 @@ use crate::engine::sightings::ignoring::pins::{
 };
 use crate::engine::sightings::ignoring::{Lost, RuleChange};
 use crate::engine::state::Engine;
-use crate::folder::Found;
-use crate::ignored::line_for;
-use crate::name::{Name, RelPath};
 use crate::placed::LocalId;
-use crate::rules::{Assignment, Unignoring};
 use crate::state_file::{self, Survives};
 
 /// The file in the state directory. The index would not do: a kill loses its latest changes, but not the rows.

@@ -6,14 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::ignored::{Ignored, RuleRef, Rules, is_ignore_file};
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::stat::{Kind, Stat};
+use pickbox_types::time::Time;
 use serde::{Deserialize, Serialize};
 
-use crate::folder::{Kind, Stat};
-use crate::ignored::{Ignored, RuleRef, Rules, is_ignore_file};
-use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed};
-use crate::time::Time;
 
 /// How long after a move another directory counts as the replacement of the moved one.
 pub(super) const HOME_MS: u64 = 10 * 60 * 1_000;

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use pickbox_types::record::{Body, FileId};
+
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::ignoring::ignore_state::{IgnoreState, is_directory};
 use crate::engine::sightings::ignoring::{FormerRules, RuleChange};
 use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
-use crate::record::{Body, FileId};
 
 impl Engine {
     /// Compares what the new rules of a directory affect.

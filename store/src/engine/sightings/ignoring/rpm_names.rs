@@ -5,8 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ignored::work_files::{RpmDigits, rpm_digits};
-use crate::name::RelPath;
+use pickbox_types::ignored::work_files::{RpmDigits, rpm_digits};
+use pickbox_types::name::RelPath;
+
 use crate::placed::LocalId;
 
 /// How long no new name with the same digits must have appeared.

@@ -7,21 +7,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use pickbox_fs::FolderError;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::history_rows::HistoryFilter;
+use pickbox_types::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE, Ignored, Rules, is_ignore_file};
+use pickbox_types::name::Name;
+use pickbox_types::op::{Change, Op};
+use pickbox_types::record::{Body, FileId};
+use pickbox_types::rules::{Assignment, Unignoring};
+
 use crate::agreed::Touched;
-use crate::content_id::ContentId;
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::ignoring::RuleFile;
 use crate::engine::sightings::ignoring::departures::Pinning;
 use crate::engine::sightings::ignoring::pins::RuleEdit;
 use crate::engine::state::Engine;
-use crate::folder::FolderError;
-use crate::history_rows::HistoryFilter;
-use crate::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE, Ignored, Rules, is_ignore_file};
-use crate::name::Name;
-use crate::op::{Change, Op};
 use crate::placed::{LocalId, Placed};
-use crate::record::{Body, FileId};
-use crate::rules::{Assignment, Unignoring};
 
 impl Engine {
     /// Notes that the file of a row was deleted on this disk.

@@ -3,19 +3,19 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_types::ignored::{BadLine, IGNORE_BYTES_MAX, Rules, is_ignore_file};
+use pickbox_types::name::RelPath;
+use pickbox_types::record::{Body, FileId, Record};
 use serde::{Deserialize, Serialize};
 
-use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::whole_name;
 use crate::engine::lifecycle::engine_tables::set_meta_of;
 use crate::engine::ports::WatchRequest;
 use crate::engine::sightings::ignoring::{RuleChange, RuleFile, Walk};
 use crate::engine::state::Engine;
-use crate::ignored::{BadLine, IGNORE_BYTES_MAX, Rules, is_ignore_file};
-use crate::name::RelPath;
-use crate::record::{Body, FileId, Record};
 
 /// The row of the engine's own table with the rules that the log has, as of the index.
 const IGNORE_ROW: &str = "ignore";

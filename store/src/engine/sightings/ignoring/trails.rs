@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::FileId;
+use pickbox_types::stat::Stat;
+use pickbox_types::time::Time;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::sightings::ignoring::pins::DirectoryKey;
-use crate::folder::Stat;
-use crate::name::{Name, RelPath};
 use crate::placed::LocalId;
-use crate::record::FileId;
-use crate::time::Time;
 
 /// The most entries that are remembered. Further ones are neither named nor removed.
 const TRAILS_MAX: usize = 16_384;

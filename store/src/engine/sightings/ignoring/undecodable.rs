@@ -3,15 +3,16 @@
 //! Such a file has no rules, so the files that the cluster has go on being replicated. Directories are sent too: one of
 //! those files may have been moved into them.
 
-use crate::alarm::Alarm;
+use pickbox_types::alarm::Alarm;
+use pickbox_types::ignored::{IGNORE_FILE, Ignored, is_ignore_file};
+use pickbox_types::name::RelPath;
+use pickbox_types::problem_kind::ProblemKind;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::ignoring::ignore_state::is_directory;
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
-use crate::ignored::{IGNORE_FILE, Ignored, is_ignore_file};
-use crate::name::RelPath;
 use crate::placed::{LocalId, Placed};
-use crate::problem_kind::ProblemKind;
 
 /// Whether a row is a file that the log never had, and that a rule could keep out of it.
 pub(super) fn is_new_file(row: &Placed) -> bool {

@@ -3,11 +3,11 @@
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
+use pickbox_types::rules::Unignoring;
 use pickbox_types::unreleased::{PinnedEntries, PinnedEntry, UnreleasedFiles};
 
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::rules::Unignoring;
 
 impl Engine {
     /// The pins whose rule is gone. Those in a deleted directory need no decision, nor do those that have only moved away

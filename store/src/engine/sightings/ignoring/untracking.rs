@@ -11,15 +11,16 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use pickbox_types::ignored::Ignored;
+use pickbox_types::level::Level;
+use pickbox_types::name::RelPath;
+use pickbox_types::op::{Change, Op};
+use pickbox_types::record::{Body, FileId, Record};
+
 use crate::agreed::Touched;
-use crate::agreed::level::Level;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::ignored::Ignored;
-use crate::name::RelPath;
-use crate::op::{Change, Op};
 use crate::placed::LocalId;
-use crate::record::{Body, FileId, Record};
 
 /// Entries of a directory that are read at a time.
 const PAGE_ENTRIES: usize = 1_024;
@@ -138,8 +139,8 @@ impl Engine {
         let path =
             self.index.path_of(id)?.filter(|it| rules.certainly_by(it, is_directory).is_some());
         // Only the writer can take those out of the tree.
-        let path =
-            path.filter(|it| self.writers.fence_at(it, crate::writers::Reach::Tree).is_none());
+        let path = path
+            .filter(|it| self.writers.fence_at(it, pickbox_types::writers::Reach::Tree).is_none());
         Ok(path.map(|path| (Reverse(path.names().count()), id)))
     }
 

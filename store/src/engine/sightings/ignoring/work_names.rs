@@ -1,12 +1,14 @@
 //! The built-in rule for the work files of package managers, and its end for [names that last](super::rpm_names).
 
+use pickbox_fs::Found;
+use pickbox_types::ignored::work_files::{rpm_digits, work_paths};
+use pickbox_types::name::RelPath;
+use pickbox_types::stat::Kind;
+
 use super::rpm_names::Candidate;
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::WatchRequest;
 use crate::engine::state::Engine;
-use crate::folder::{Found, Kind};
-use crate::ignored::work_files::{rpm_digits, work_paths};
-use crate::name::RelPath;
 
 impl Engine {
     /// Whether a path is a work file of a package manager, or lies below one. Those that are replicated already stay so.

@@ -2,9 +2,10 @@
 
 use std::fs;
 
+use pickbox_types::breaker::HoldRule;
+
 use super::super::fleet::{Fleet, share};
 use super::{mkdir, paths};
-use crate::breaker::HoldRule;
 
 /// A site with eight scripts and eight cached pages, closed by a flag. Node 1 holds more than four deletions.
 fn closed_site() -> Fleet {

@@ -3,9 +3,10 @@
 use std::fs;
 use std::time::{Duration, SystemTime};
 
+use pickbox_types::observation::{Hint, Observation, Sighting};
+
 use super::super::fleet::{Fleet, Way, rel, share};
 use super::mkdir;
-use crate::observation::{Hint, Observation, Sighting};
 
 const RELEASE: &str = "releases/1";
 

@@ -3,14 +3,15 @@
 use std::fs;
 use std::time::SystemTime;
 
+use pickbox_types::breaker::HoldRule;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::requests::{Answer, HeldFiles, HoldChoice, Query};
+use pickbox_types::why::Reason;
+
 use super::{
     BY_NAME, BY_PATH, Fleet, KEY, Level, NESTED, Pace, TOP_RULES, give_keys, is_in_log, pair,
     pair_at, rel, run, secrets, set_rule, share, site_on,
 };
-use crate::breaker::HoldRule;
-use crate::content_id::ContentId;
-use crate::engine::ports::{Answer, HeldFiles, HoldChoice, Query};
-use crate::why::Reason;
 
 fn with_logs(mut fleet: Fleet, count: usize) -> Fleet {
     fs::create_dir(fleet.hosts[0].path("logs")).unwrap();

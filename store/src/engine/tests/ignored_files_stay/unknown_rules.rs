@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::thread::sleep;
 use std::time::Duration;
 
+use pickbox_types::problem_kind::ProblemKind;
+
 use super::{
     BY_PATH, Fleet, KEY, Level, Pace, TOP_RULES, is_in_log, pair_at, rel, run, secrets, set_rule,
     share, site_on,
@@ -12,7 +14,6 @@ use super::{
 use crate::contents::ContentCommand;
 use crate::engine::sightings::ignoring::IgnoreRules;
 use crate::engine::tests::fleet::Way;
-use crate::problem_kind::ProblemKind;
 
 const MOVED_KEY: &str = "www/config/key";
 const UNDECODABLE: &[u8] = b"\xff\xfek\0e\0y\0\n\0more\n";

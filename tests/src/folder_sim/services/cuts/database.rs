@@ -2,9 +2,9 @@
 //!
 //! A cut has neither the log nor the ignored file, and has the database as its next connection would find it.
 
-use pickbox_store::content_id::ContentId;
-use pickbox_store::folder::simulated::FileSystem;
-use pickbox_store::folder::simulated::user::Open;
+use pickbox_fs::simulated::FileSystem;
+use pickbox_fs::simulated::user::Open;
+use pickbox_types::content_id::ContentId;
 use pickbox_types::sqlite::example_database;
 use pickbox_types::sqlite::wal::{WalHeader, WalScan, WalWriter};
 use rustix::io::Result;

@@ -1,10 +1,10 @@
 //! What stores do to their files. The paths are few, so each deed meets the results of the others.
 
-use pickbox_store::cuts::WriteAccess;
-use pickbox_store::cuts::open::{IoMode, OpenFile, OpenFiles, add_open};
-use pickbox_store::folder::Kind;
-use pickbox_store::folder::simulated::FileSystem;
-use pickbox_store::folder::simulated::user::Open;
+use pickbox_fs::simulated::FileSystem;
+use pickbox_fs::simulated::user::Open;
+use pickbox_types::cuts::WriteAccess;
+use pickbox_types::cuts::open::{IoMode, OpenFile, OpenFiles, add_open};
+use pickbox_types::stat::Kind;
 use rustix::io::{Errno, Result};
 
 use super::database::DATA;

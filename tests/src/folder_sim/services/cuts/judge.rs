@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::time::Duration;
 
-use pickbox_store::cuts::CutMode;
+use pickbox_raft_core::ids::Index;
 use pickbox_store::engine::Event;
-use pickbox_store::files::Index;
-use pickbox_store::op::Op;
-use pickbox_store::requests::{Answer, Freshness, Query, Request};
-use pickbox_store::services::ServiceRecord;
 use pickbox_supervisor::machine::Time;
+use pickbox_types::cuts::CutMode;
+use pickbox_types::op::Op;
+use pickbox_types::requests::{Answer, Freshness, Query, Request};
+use pickbox_types::services::ServiceRecord;
 
 use super::state::DirectoryState;
 use super::timeline::Timeline;

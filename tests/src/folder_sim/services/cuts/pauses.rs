@@ -4,13 +4,13 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use pickbox_store::cuts::open::{OpenFiles, PauseReport};
-use pickbox_store::cuts::{
+use pickbox_raft_core::ids::Index;
+use pickbox_supervisor::machine::Time;
+use pickbox_types::cuts::open::{OpenFiles, PauseReport};
+use pickbox_types::cuts::{
     OpenInode, PAUSE_MAX_MS_DEFAULT, PAUSE_MAX_MS_ENDED, PauseAnswer, PauseStep,
 };
-use pickbox_store::files::Index;
-use pickbox_store::requests::{Answer, Freshness, Query};
-use pickbox_supervisor::machine::Time;
+use pickbox_types::requests::{Answer, Freshness, Query};
 
 use crate::folder_sim::people::lock;
 use crate::folder_sim::services::directory;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_store::content_id::ContentId;
-use pickbox_store::folder::simulated::FileSystem;
-use pickbox_store::record::Body;
-use pickbox_store::time::Time;
+use pickbox_fs::simulated::FileSystem;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::record::Body;
+use pickbox_types::time::Time;
 
 use super::database::DATABASE;
 use crate::folder_sim::disk::bodies;

@@ -1,6 +1,6 @@
 //! Each state that the directory has had on the host of the service. They are numbered in order.
 
-use pickbox_store::folder::simulated::FileSystem;
+use pickbox_fs::simulated::FileSystem;
 
 use super::state::DirectoryState;
 

@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use pickbox_store::agreed::level::Level;
-use pickbox_store::cuts::STALE_CUT_MS;
-use pickbox_store::files::FileQuery;
-use pickbox_store::past::PastQuery;
-use pickbox_store::requests::{Query, Scope};
-use pickbox_store::services::{ServiceAction, ServiceChange, ServiceRecord};
-use pickbox_store::snapshots::SnapshotChange;
 use pickbox_supervisor::machine::{Time, WRITER_PATIENCE};
+use pickbox_types::cuts::STALE_CUT_MS;
+use pickbox_types::files::FileQuery;
+use pickbox_types::level::Level;
+use pickbox_types::past::PastQuery;
+use pickbox_types::requests::{Query, Scope};
+use pickbox_types::services::{ServiceAction, ServiceChange, ServiceRecord};
+use pickbox_types::snapshots::SnapshotChange;
 
 use super::judge::CutJudge;
 use super::pauses::PauseFault;

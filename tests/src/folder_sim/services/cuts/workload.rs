@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, Mutex};
 
-use pickbox_store::cuts::WriteAccess;
-use pickbox_store::cuts::open::add_open;
-use pickbox_store::folder::simulated::{Call, FileSystem};
+use pickbox_fs::simulated::{Call, FileSystem};
+use pickbox_types::cuts::WriteAccess;
+use pickbox_types::cuts::open::add_open;
 
 use super::database::Database;
 use super::deeds::{self, BURST, Deed, LAND, SPOIL_UPLOAD, Store};

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use pickbox_raft::clock;
+use pickbox_support::clock;
 
 /// Room for ten years.
 const TABLE_BYTES: u64 = 4096 * 8;

@@ -5,11 +5,11 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use pickbox_store::content_id::ContentId;
-use pickbox_store::problem_kind::ProblemKind;
 use pickbox_tests::cluster::{Cluster, tool_program};
 use pickbox_tests::needs::{ROOT, lacks};
 use pickbox_tests::sqlite_transactions::{self, SqliteShell};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::problem_kind::ProblemKind;
 
 use super::super::editors::run;
 use super::bring_to_all;

@@ -12,14 +12,14 @@ use std::sync::mpsc::channel;
 use std::thread::{self, sleep};
 use std::time::Duration;
 
-use pickbox_raft::clock;
+use changes::Configuration;
+use evidence::{Counts, LINK, has_rejected, judge, observe};
 use pickbox_raft::disk::sim::Random;
+use pickbox_support::clock;
 use pickbox_tests::cluster::{Cluster, LOOK_AGAIN, env_number};
 use pickbox_tests::needs::lacks;
 
 use super::host::{KilledOnDrop, QUIET, WORKERS, WebHost};
-use changes::Configuration;
-use evidence::{Counts, LINK, has_rejected, judge, observe};
 
 const HOSTS: usize = 3;
 const INVALID_EVERY: usize = 10;

@@ -7,10 +7,10 @@ use std::fs::{self, File};
 use std::process::Stdio;
 use std::time::UNIX_EPOCH;
 
-use pickbox_raft::clock;
-use pickbox_store::content_id::ContentId;
+use pickbox_support::clock;
 use pickbox_tests::cluster::hosts::{Network, are_wanted};
 use pickbox_tests::needs::lacks;
+use pickbox_types::content_id::ContentId;
 use serde_json::Value;
 
 use super::{Sample, includes};

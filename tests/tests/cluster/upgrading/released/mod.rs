@@ -9,13 +9,13 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use pickbox_admin::StatusReport;
-use pickbox_raft::clock;
-use pickbox_store::content_id::ContentId;
+use pickbox_support::clock;
 use pickbox_tests::cluster::hosts::{Network, are_wanted};
 use pickbox_tests::cluster::{
     Door, Host, Place, Tree, daemon_program, read_tree, read_whole_tree, tool_program,
 };
 use pickbox_tests::needs::lacks;
+use pickbox_types::content_id::ContentId;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
