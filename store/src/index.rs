@@ -1,8 +1,8 @@
 //! The index: a database on disk that holds the agreed picture. One thread owns it.
 //!
 //! One write transaction stays open over many entries. Reads go through it too, so they see the newest state at the
-//! price of a lookup. [`Index::commit`] makes the state visible to read transactions ([`Index::snapshot`]) without
-//! touching the disk, and [`Index::checkpoint`] makes it durable. After a kill the index is as of the last checkpoint.
+//! price of a lookup. [`IndexDb::commit`] makes the state visible to read transactions ([`IndexDb::snapshot`]) without
+//! touching the disk, and [`IndexDb::checkpoint`] makes it durable. After a kill the index is as of the last checkpoint.
 //! The log is applied again from there: the same entries give the same rows.
 //!
 //! The tables of the placed picture share this transaction.
@@ -43,7 +43,7 @@ use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 
-use pickbox_raft_core::ids::{Index as LogIndex, LogPosition};
+use pickbox_raft_core::ids::{Index, LogPosition};
 use pickbox_raft_core::members::Members;
 use pickbox_types::alert_board::AlertBoard;
 use pickbox_types::digest::Digest;
@@ -90,7 +90,7 @@ pub(crate) const STATE_ROW: &str = "state";
 const NO_TRANSACTION: IndexError = IndexError::Corrupt("used after a commit failed");
 
 /// The database with its open transaction.
-pub struct Index {
+pub struct IndexDb {
     // Declared first, so that it is dropped before its database.
     txn: Option<OpenTransaction>,
     database: Arc<Database>,
@@ -104,13 +104,13 @@ pub struct Index {
     overflow: Overflow,
 }
 
-impl fmt::Debug for Index {
+impl fmt::Debug for IndexDb {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Index").field("state", &self.state).finish_non_exhaustive()
     }
 }
 
-impl Index {
+impl IndexDb {
     /// Opens the database in this file and verifies all its pages, or makes it.
     ///
     /// # Errors
@@ -175,7 +175,7 @@ impl Index {
         self.state.position
     }
 
-    /// The members as of [`Index::position`].
+    /// The members as of [`IndexDb::position`].
     #[must_use]
     pub fn members(&self) -> &Members {
         &self.state.members
@@ -189,8 +189,8 @@ impl Index {
 
     /// The entry that last raised the level, if one did.
     #[must_use]
-    pub fn raised(&self) -> Option<LogIndex> {
-        Some(self.state.raised).filter(|at| *at != LogIndex::ZERO)
+    pub fn raised(&self) -> Option<Index> {
+        Some(self.state.raised).filter(|at| *at != Index::ZERO)
     }
 
     /// The sessions: which run of each node is open.

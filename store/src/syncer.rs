@@ -207,7 +207,7 @@ mod tests {
         };
         let (start, mut trimmer) = (clock::now(), Trimmer::default());
         let (all, none) = (Duration::MAX, Duration::ZERO);
-        let index = crate::index::Index::in_memory().unwrap().reader();
+        let index = crate::index::IndexDb::in_memory().unwrap().reader();
         displace();
         trimmer.run_due((&history, &index), start, all);
         assert!(history.has(content), "the index may not have its pin yet");

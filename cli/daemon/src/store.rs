@@ -39,7 +39,7 @@ impl Store {
         options: &DaemonOptions,
         folder: Folder,
         state: StateDir,
-        index: pickbox_store::index::Index,
+        index: pickbox_store::index::IndexDb,
         parts: &Parts<RealDisk>,
         accounts: Accounts,
     ) -> Result<Self, AnyError> {

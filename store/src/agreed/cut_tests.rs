@@ -1,6 +1,6 @@
 //! Cuts take effect at one entry, or not at all.
 
-use pickbox_raft_core::ids::{Incarnation, Index as LogIndex, NodeId, Serial};
+use pickbox_raft_core::ids::{Incarnation, Index, NodeId, Serial};
 use pickbox_raft_core::log::{Content, Payload, Proposal};
 use pickbox_types::cut_part::{CutPart, first_part};
 use pickbox_types::cuts::CutMode;
@@ -14,9 +14,9 @@ use proptest::prelude::*;
 
 use super::level::Level;
 use super::world::{World, directory, file, put, rel};
-use crate::index::{Cursor, EntryResult, Index};
+use crate::index::{Cursor, EntryResult, IndexDb};
 
-const TOKEN: LogIndex = LogIndex::new(3);
+const TOKEN: Index = Index::new(3);
 const MALFORMED: Outcome = Outcome::Refused(Refusal::Malformed);
 const NO_TURN: Outcome = Outcome::Not(FileRefusal::NoLock);
 
@@ -115,7 +115,7 @@ fn has_steps(world: &World) -> bool {
 
 /// Goes on with a node that has received the state in pages.
 fn transfer(world: &mut World) {
-    let (snapshot, mut index) = (world.index.snapshot().unwrap(), Index::in_memory().unwrap());
+    let (snapshot, mut index) = (world.index.snapshot().unwrap(), IndexDb::in_memory().unwrap());
     let (mut cursor, mut importer) = (Some(Cursor::default()), index.import_start().unwrap());
     while let Some(from) = cursor {
         let page = snapshot.page(&from, 100).unwrap();

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::kept_cuts::{MassChange, ServiceKey};
 use pickbox_types::name::RelPath;
 use pickbox_types::op::{Op, Outcome};
@@ -17,18 +17,18 @@ use proptest::prelude::*;
 use super::level::Level;
 use super::properties::{Past, cases, exported, imported, steps};
 use super::world::*;
-use crate::index::Index;
+use crate::index::IndexDb;
 
 type Tree = BTreeMap<RelPath, (FileId, FileState)>;
 
 /// The tree from the present records alone.
-fn present(index: &Index) -> Tree {
+fn present(index: &IndexDb) -> Tree {
     let records = index.records(None, usize::MAX).unwrap().into_iter();
     records.map(|(id, record)| (index.path_of(id).unwrap().unwrap(), (id, record.into()))).collect()
 }
 
 /// The tree at an index, read in pages of two entries.
-fn tree_at(index: &Index, at: LogIndex) -> Tree {
+fn tree_at(index: &IndexDb, at: Index) -> Tree {
     let mut query = TreeQuery { path: RelPath::root(), index: at, depth: Depth::All, after: None };
     let mut found = Vec::new();
     loop {
@@ -48,7 +48,7 @@ fn tree_at(index: &Index, at: LogIndex) -> Tree {
 }
 
 /// All changes, read in pages of one.
-fn changes(index: &Index, order: ChangeOrder) -> Vec<ChangeRow> {
+fn changes(index: &IndexDb, order: ChangeOrder) -> Vec<ChangeRow> {
     let (mut query, mut rows) = (ChangeQuery { order, ..ChangeQuery::default() }, Vec::new());
     loop {
         let next = index.search_changes((&query, ChangeScope::Files), |row| {
@@ -72,13 +72,13 @@ fn delete_snapshot(name: &str) -> Op {
     Op::Snapshot(SnapshotChange::Delete(name.parse().unwrap()))
 }
 
-fn pin_kept_cut(index: &Index, position: usize) -> Op {
+fn pin_kept_cut(index: &IndexDb, position: usize) -> Op {
     let after = index.snapshots().cuts().all().get(position).map(|it| it.index);
     let service = ServiceKey::of(&RelPath::root());
     Op::Snapshot(SnapshotChange::PinCut(MassChange { service, after, files: 1, lacks_room: false }))
 }
 
-fn check_changes(index: &Index, trees: &BTreeMap<LogIndex, Tree>) {
+fn check_changes(index: &IndexDb, trees: &BTreeMap<Index, Tree>) {
     let rows = changes(index, ChangeOrder::OldestFirst);
     assert!(changes(index, ChangeOrder::NewestFirst).iter().rev().eq(&rows));
     for ChangeRow { head, file, before, after, .. } in rows {
@@ -90,7 +90,7 @@ fn check_changes(index: &Index, trees: &BTreeMap<LogIndex, Tree>) {
 }
 
 /// Exactly the contents of snapshots are pinned, except those that a snapshot still shares with an unchanged file.
-fn check_pins(index: &Index, trees: &BTreeMap<LogIndex, Tree>) {
+fn check_pins(index: &IndexDb, trees: &BTreeMap<Index, Tree>) {
     let now = present(index);
     let mut expected = BTreeSet::new();
     for snapshot in index.snapshots().all() {
@@ -135,7 +135,7 @@ proptest! {
         }
         let joined = imported(&exported(&mut past.world.index));
         for index in [&past.world.index, &joined] {
-            for at in (0..=index.position().index.get()).map(LogIndex::new) {
+            for at in (0..=index.position().index.get()).map(Index::new) {
                 if index.check_exact(at).is_ok() {
                     let (_, tree) = trees.range(..=at).next_back().unwrap();
                     prop_assert_eq!(&tree_at(index, at), tree, "at {}", at);

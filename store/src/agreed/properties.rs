@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_raft_core::log::Entry;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::digest::Digest;
@@ -18,7 +18,7 @@ use proptest::prelude::*;
 use super::level::{self, Level};
 use super::world::*;
 use super::{Effects, Touched};
-use crate::index::{Cursor, EntryResult, Index, recompute};
+use crate::index::{Cursor, EntryResult, IndexDb, recompute};
 
 /// A random step. Its small numbers are looked up in the world as it is at that time.
 #[derive(Clone, Debug)]
@@ -160,7 +160,7 @@ impl Past {
                 Op::Resolve { file, copy: known(copy), take }
             }
             Act::Lock { dir, name, token } => {
-                let (path, at, ttl_ms) = (self.place(dir, name).path, LogIndex::new(token), 5_000);
+                let (path, at, ttl_ms) = (self.place(dir, name).path, Index::new(token), 5_000);
                 Op::Lock(match token % 8 {
                     0 => LockOp::Renew { path, token: at, ttl_ms },
                     1 => LockOp::Release { path, token: at },
@@ -221,12 +221,12 @@ fn content_of(new: &pickbox_types::op::Incoming) -> Option<ContentId> {
     }
 }
 
-fn all(index: &Index) -> Vec<(FileId, Record)> {
+fn all(index: &IndexDb) -> Vec<(FileId, Record)> {
     index.records(None, usize::MAX).unwrap()
 }
 
 /// Every record is in a directory, under a name of its own, and the way up ends at the folder.
-fn check_tree(index: &Index) {
+fn check_tree(index: &IndexDb) {
     let mut places = BTreeSet::new();
     for (id, record) in all(index) {
         if record.parent != FileId::ROOT {
@@ -241,7 +241,7 @@ fn check_tree(index: &Index) {
 }
 
 /// The derived tables match the records.
-fn check_derived(index: &Index) {
+fn check_derived(index: &IndexDb) {
     let sums = recompute(index).unwrap();
     assert_eq!((sums.digest, sums.counts), (index.digest(), index.counts()));
     assert_eq!((sums.names, sums.contents), (index.counts().records(), index.counts().files));
@@ -253,7 +253,7 @@ fn check_derived(index: &Index) {
 }
 
 /// A losing line and its copy refer to each other, and have the same version.
-fn check_lines(index: &Index) {
+fn check_lines(index: &IndexDb) {
     for (id, record) in all(index) {
         for line in &record.losing {
             let copy = index.record(line.copy).unwrap().expect("the copy is there");
@@ -312,7 +312,7 @@ fn check_order(before: &[(FileId, Record)], effects: &Effects, after: &[(FileId,
 }
 
 /// A folder that is updated by the effects only: the body at each path, and since which entry.
-type Followed = BTreeMap<RelPath, (Body, LogIndex)>;
+type Followed = BTreeMap<RelPath, (Body, Index)>;
 
 fn follow(folder: &mut Followed, effects: &Effects) {
     for Touched { path, from, since, before, after, .. } in &effects.touched {
@@ -332,7 +332,7 @@ fn follow(folder: &mut Followed, effects: &Effects) {
     }
 }
 
-fn check_followed(folder: &Followed, index: &Index) {
+fn check_followed(folder: &Followed, index: &IndexDb) {
     let all = all(index).into_iter().map(|(id, record)| {
         let path = index.path_of(id).unwrap().unwrap();
         let since = index.find(&path).unwrap().unwrap().since;
@@ -341,7 +341,7 @@ fn check_followed(folder: &Followed, index: &Index) {
     assert_eq!(&all.collect::<Followed>(), folder);
 }
 
-pub(super) fn exported(index: &mut Index) -> Vec<Vec<u8>> {
+pub(super) fn exported(index: &mut IndexDb) -> Vec<Vec<u8>> {
     let snapshot = index.snapshot().unwrap();
     let (mut cursor, mut pages) = (Some(Cursor::default()), Vec::new());
     while let Some(from) = cursor {
@@ -352,8 +352,8 @@ pub(super) fn exported(index: &mut Index) -> Vec<Vec<u8>> {
     pages
 }
 
-pub(super) fn imported(pages: &[Vec<u8>]) -> Index {
-    let mut index = Index::in_memory().unwrap();
+pub(super) fn imported(pages: &[Vec<u8>]) -> IndexDb {
+    let mut index = IndexDb::in_memory().unwrap();
     let mut importer = index.import_start().unwrap();
     for page in pages {
         index.import_page(&mut importer, page).unwrap();
@@ -362,7 +362,7 @@ pub(super) fn imported(pages: &[Vec<u8>]) -> Index {
     index
 }
 
-fn replay(index: &mut Index, log: &[Entry]) -> Vec<Digest> {
+fn replay(index: &mut IndexDb, log: &[Entry]) -> Vec<Digest> {
     log.iter()
         .map(|entry| {
             index.apply(entry).unwrap();
@@ -413,21 +413,21 @@ proptest! {
         }
         let log = &past.world.log;
         let cut = |number: usize| log.split_at(cuts[number] % (log.len() + 1));
-        let mut plain = Index::in_memory().unwrap();
+        let mut plain = IndexDb::in_memory().unwrap();
         let digests = replay(&mut plain, log);
         prop_assert_eq!(plain.digest(), past.world.index.digest());
 
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("index.redb");
-        let mut restarted = Index::open(&path).unwrap();
+        let mut restarted = IndexDb::open(&path).unwrap();
         let (first, rest) = cut(0);
         replay(&mut restarted, first);
         restarted.checkpoint().unwrap();
         drop(restarted);
-        let mut restarted = Index::open(&path).unwrap();
+        let mut restarted = IndexDb::open(&path).unwrap();
         prop_assert_eq!(replay(&mut restarted, rest), &digests[first.len()..]);
 
-        let mut sender = Index::in_memory().unwrap();
+        let mut sender = IndexDb::in_memory().unwrap();
         let (first, rest) = cut(1);
         replay(&mut sender, first);
         let mut receiver = imported(&exported(&mut sender));
@@ -498,7 +498,7 @@ proptest! {
                 bytes[at] = value;
             }
         }
-        let mut index = Index::in_memory().unwrap();
+        let mut index = IndexDb::in_memory().unwrap();
         replay(&mut index, &log);
         check_lines(&index);
         check_derived(&index);

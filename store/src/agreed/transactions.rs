@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::files::{Check, Expect, FileRefusal, Step, Transaction};
 use pickbox_types::history_rows::HistoryFilter;
 use pickbox_types::name::RelPath;
@@ -12,7 +12,7 @@ use proptest::prelude::*;
 
 use super::directory_cache::WALKS;
 use super::world::*;
-use crate::index::{Index, recompute};
+use crate::index::{IndexDb, recompute};
 
 fn write(path: &str, text: &str) -> Step<Incoming> {
     Step::Put { path: rel(path), content: file(text) }
@@ -26,7 +26,7 @@ fn cannot(path: &str, why: Refusal) -> Outcome {
     Outcome::Not(FileRefusal::Cannot(rel(path), why))
 }
 
-fn version(world: &World, path: &str) -> LogIndex {
+fn version(world: &World, path: &str) -> Index {
     world.index.find(&rel(path)).unwrap().expect("it is there").since
 }
 
@@ -207,7 +207,7 @@ fn an_older_file_that_took_the_path_is_not_what_was_seen() {
 }
 
 /// The folder as a program sees it: the body at each path (`None`: a directory), and since which entry.
-type Plain = BTreeMap<RelPath, (Option<Body>, LogIndex)>;
+type Plain = BTreeMap<RelPath, (Option<Body>, Index)>;
 
 const PATHS: [&str; 9] = ["a", "b", "a/a", "a/b", "b/a", "a/a/a", "a/a/b", "c", "b/a/c"];
 const TEXTS: [&str; 3] = ["", "one", "two"];
@@ -225,7 +225,7 @@ fn step() -> impl Strategy<Value = Step<Incoming>> {
 fn transaction() -> impl Strategy<Value = Transaction<Incoming>> {
     let expect = prop_oneof![
         1 => Just(Expect::Absent),
-        4 => (0..40_u64).prop_map(|index| Expect::Version(LogIndex::new(index))),
+        4 => (0..40_u64).prop_map(|index| Expect::Version(Index::new(index))),
     ];
     let check = (prop::sample::select(&PATHS[..]), expect)
         .prop_map(|(path, expect)| Check { path: rel(path), expect });
@@ -234,7 +234,7 @@ fn transaction() -> impl Strategy<Value = Transaction<Incoming>> {
 }
 
 /// Applies a transaction to a plain folder; `None` if it is impossible.
-fn plainly(mut folder: Plain, asked: &Transaction<Incoming>, at: LogIndex) -> Option<Plain> {
+fn plainly(mut folder: Plain, asked: &Transaction<Incoming>, at: Index) -> Option<Plain> {
     for Check { path, expect } in &asked.checks {
         let since = folder.get(path).map(|(_, since)| *since);
         let holds = match expect {
@@ -272,7 +272,7 @@ fn plainly(mut folder: Plain, asked: &Transaction<Incoming>, at: LogIndex) -> Op
     Some(folder)
 }
 
-fn parents(folder: &mut Plain, path: &RelPath, at: LogIndex) -> Option<()> {
+fn parents(folder: &mut Plain, path: &RelPath, at: Index) -> Option<()> {
     let mut above = RelPath::root();
     for name in path.names() {
         above = above.join(&name);
@@ -287,7 +287,7 @@ fn clear(folder: &mut Plain, path: &RelPath) -> Option<()> {
     (!holds).then(|| drop(folder.remove(path)))
 }
 
-fn rename(folder: &mut Plain, from: &RelPath, to: &RelPath, at: LogIndex) -> Option<()> {
+fn rename(folder: &mut Plain, from: &RelPath, to: &RelPath, at: Index) -> Option<()> {
     let (moved, _) = folder.get(from)?.clone();
     let parent = to.split()?.0;
     (parent.is_root() || matches!(folder.get(&parent), Some((None, _)))).then_some(())?;
@@ -307,7 +307,7 @@ fn rename(folder: &mut Plain, from: &RelPath, to: &RelPath, at: LogIndex) -> Opt
     Some(())
 }
 
-fn shown(index: &Index) -> Plain {
+fn shown(index: &IndexDb) -> Plain {
     let all = index.records(None, usize::MAX).unwrap();
     let line = |(id, _)| {
         let path = index.path_of(id).unwrap().unwrap();

@@ -1,6 +1,6 @@
 //! Test helper: an index, and nodes that propose changes to it.
 
-use pickbox_raft_core::ids::{Incarnation, Index as LogIndex, NodeId, Serial, Term};
+use pickbox_raft_core::ids::{Incarnation, Index, NodeId, Serial, Term};
 use pickbox_raft_core::log::{Content, Entry, Payload, Proposal};
 use pickbox_types::content_id::ContentId;
 use pickbox_types::files::{Step, Transaction};
@@ -11,11 +11,11 @@ use pickbox_types::time::Time;
 
 use super::level::Level;
 use super::payload;
-use crate::index::{Applied, EntryResult, Index};
+use crate::index::{Applied, EntryResult, IndexDb};
 
 /// The index, and the entries that made it.
 pub(crate) struct World {
-    pub(crate) index: Index,
+    pub(crate) index: IndexDb,
     pub(crate) log: Vec<Entry>,
     pub(crate) serials: std::collections::BTreeMap<u64, u64>,
     /// The time of the next change, if it is not 1,000 times the last index.
@@ -24,10 +24,10 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new() -> Self {
-        Self::over(Index::in_memory().unwrap())
+        Self::over(IndexDb::in_memory().unwrap())
     }
 
-    pub(crate) fn over(index: Index) -> Self {
+    pub(crate) fn over(index: IndexDb) -> Self {
         Self { index, log: Vec::new(), serials: [].into(), next_ms: None }
     }
 
@@ -232,6 +232,6 @@ pub(crate) fn remove(path: &str) -> Op {
 }
 
 /// The last entry that was applied.
-pub(crate) fn now(world: &World) -> LogIndex {
+pub(crate) fn now(world: &World) -> Index {
     world.index.position().index
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::name::RelPath;
 use pickbox_types::reconcile::{Decision, reconcile};
 use pickbox_types::record::FileId;
@@ -48,7 +48,7 @@ struct Inputs {
     gates: Gates,
     /// A change without rows holds back the outbox like any other.
     is_in_flight: bool,
-    applied: LogIndex,
+    applied: Index,
     row_changes: u64,
 }
 

@@ -31,7 +31,7 @@ use crate::engine::rows::Rows;
 use crate::engine::scrub::Scrubs;
 use crate::engine::sightings::Sightings;
 use crate::engine::writers::Writers;
-use crate::index::Index;
+use crate::index::IndexDb;
 use crate::placed::LocalId;
 
 /// The replicated folder of one node.
@@ -40,7 +40,7 @@ pub struct Engine {
     pub(super) me: NodeId,
     pub(super) name: String,
     pub(super) incarnation: Incarnation,
-    pub(super) index: Index,
+    pub(super) index: IndexDb,
     pub(super) out: VecDeque<Outgoing>,
     pub(super) clock: Clock,
     pub(super) rows: Rows,

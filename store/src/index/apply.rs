@@ -9,7 +9,7 @@ use pickbox_types::sessions::Verdict;
 use pickbox_types::turnover::Turnover;
 
 use super::error::IndexError;
-use super::{CHANGES_PER_COMMIT, Index, NO_TRANSACTION};
+use super::{CHANGES_PER_COMMIT, IndexDb, NO_TRANSACTION};
 use crate::agreed::{ChangeContext, Effects, Namespace, payload};
 
 /// The result of one entry.
@@ -71,7 +71,7 @@ pub enum EntryResult {
     },
 }
 
-impl Index {
+impl IndexDb {
     /// Applies the next entry.
     ///
     /// # Errors

@@ -4,7 +4,7 @@
 
 use std::ops::Bound;
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::history_rows::HistoryKey;
 use pickbox_types::level::Level;
@@ -64,7 +64,7 @@ pub(super) fn winner_prefix(winner: FileId) -> Vec<u8> {
 pub(crate) fn last_time_change(
     keys: &impl KeyTable,
     directory: FileId,
-) -> Result<Option<LogIndex>, IndexError> {
+) -> Result<Option<Index>, IndexError> {
     let start = directory_time_prefix(directory);
     let last = keys.range::<&[u8]>(start.as_slice()..end_of(&start).as_slice())?.next_back();
     last.map(|key| Ok(row_key(key?.0.value())?.index)).transpose()

@@ -6,7 +6,7 @@ use redb::{ReadableTable, ReadableTableMetadata};
 
 use super::error::IndexError;
 use super::state::Counts;
-use super::{Index, tables};
+use super::{IndexDb, tables};
 
 /// The sums of all rows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub struct Sums {
 ///
 /// # Errors
 /// When the database fails.
-pub fn recompute(index: &Index) -> Result<Sums, IndexError> {
+pub fn recompute(index: &IndexDb) -> Result<Sums, IndexError> {
     let agreed = index.agreed()?;
     let mut sums = Sums {
         names: agreed.names.len()?,
@@ -45,7 +45,7 @@ pub fn recompute(index: &Index) -> Result<Sums, IndexError> {
 }
 
 #[cfg(test)]
-impl Index {
+impl IndexDb {
     /// Compares the stored sums with those of the rows.
     pub(crate) fn check_sums(&self) {
         let sums = recompute(self).unwrap();

@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::history_rows::{HistoryFilter, HistoryKey, HistoryRow, Reason};
 use pickbox_types::interim::{self, InterimVersion};
@@ -49,7 +49,7 @@ struct ClaimTables {
     /// The time of the last change.
     newest_ms: u64,
     /// The newest snapshot that was made with `--copy`.
-    copied: Option<LogIndex>,
+    copied: Option<Index>,
 }
 
 /// An old content that a kept cut has.
@@ -59,7 +59,7 @@ pub(crate) struct CutClaim {
     pub(crate) service: usize,
     pub(crate) content: ContentId,
     /// The entries at which it was current.
-    pub(crate) life: Range<LogIndex>,
+    pub(crate) life: Range<Index>,
     /// The time from its end to the last change of the folder.
     pub(crate) age_ms: u64,
 }
@@ -160,10 +160,10 @@ impl Claims {
     }
 
     /// The indices at which a snapshot has this content.
-    pub(crate) fn spans_of(&self, content: ContentId) -> Result<Vec<Range<LogIndex>>, IndexError> {
+    pub(crate) fn spans_of(&self, content: ContentId) -> Result<Vec<Range<Index>>, IndexError> {
         let Some(tables) = &self.0 else { return Ok(Vec::new()) };
         let ended = tables.pins(content, PINS_MAX)?.into_iter().map(|pin| pin.began..pin.until);
-        let current = tables.current_since(content)?.map(|since| since..LogIndex::new(u64::MAX));
+        let current = tables.current_since(content)?.map(|since| since..Index::new(u64::MAX));
         Ok(ended.chain(current).collect())
     }
 
@@ -307,7 +307,7 @@ impl ClaimTables {
     }
 
     /// The first entry since which one of the current files has had this content.
-    fn current_since(&self, content: ContentId) -> Result<Option<LogIndex>, IndexError> {
+    fn current_since(&self, content: ContentId) -> Result<Option<Index>, IndexError> {
         let mut made = Vec::new();
         for row in self.contents.range((&content.0, 0)..=(&content.0, u128::MAX))?.take(HOLDERS_MAX)
         {

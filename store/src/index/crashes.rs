@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use redb::{Database, StorageBackend, TableDefinition};
 
-use super::{Cursor, Index};
+use super::{Cursor, IndexDb};
 use crate::agreed::world::*;
 
 /// An operation of the database on its file.
@@ -84,8 +84,8 @@ impl StorageBackend for RecordedFile {
     }
 }
 
-fn open(tape: RecordedFile) -> Index {
-    Index::start(Database::builder().create_with_backend(tape).unwrap()).unwrap()
+fn open(tape: RecordedFile) -> IndexDb {
+    IndexDb::start(Database::builder().create_with_backend(tape).unwrap()).unwrap()
 }
 
 /// A table of another module, for what this node has on its disk.

@@ -1,6 +1,6 @@
 //! How the steps of unfinished cuts are stored: one row each, by the token of the turn and the place in the cut.
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::digest::Digest;
 use pickbox_types::files::Step;
 use pickbox_types::history_rows::HistoryKey;
@@ -11,17 +11,17 @@ use serde::{Deserialize, Serialize};
 
 use super::state::State;
 use super::tables::{self, Tables};
-use super::{Index, IndexError, NO_TRANSACTION};
+use super::{IndexDb, IndexError, NO_TRANSACTION};
 
 /// A step that waits for the last part of its cut.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct CollectedStep {
-    pub(crate) token: LogIndex,
+    pub(crate) token: Index,
     pub(crate) ordinal: u32,
     pub(crate) step: Step<Incoming>,
 }
 
-fn key_of(token: LogIndex, ordinal: u32) -> [u8; 12] {
+fn key_of(token: Index, ordinal: u32) -> [u8; 12] {
     HistoryKey { index: token, ordinal }.to_bytes()
 }
 
@@ -30,7 +30,7 @@ fn parse_key(key: &[u8]) -> Result<HistoryKey, IndexError> {
 }
 
 /// The number of steps that a turn has collected.
-pub(crate) fn count(tables: &Tables<'_>, token: LogIndex) -> Result<u32, IndexError> {
+pub(crate) fn count(tables: &Tables<'_>, token: Index) -> Result<u32, IndexError> {
     let (start, end) = (key_of(token, 0), key_of(token, u32::MAX));
     let last = tables.cut_steps.range::<&[u8]>(start.as_slice()..end.as_slice())?.next_back();
     last.map_or(Ok(0), |row| Ok(parse_key(row?.0.value())?.ordinal + 1))
@@ -52,7 +52,7 @@ pub(crate) fn push(
 pub(crate) fn take(
     tables: &mut Tables<'_>,
     state: &mut State,
-    token: LogIndex,
+    token: Index,
 ) -> Result<Vec<Step<Incoming>>, IndexError> {
     let mut steps = Vec::new();
     for ordinal in 0..count(tables, token)? {
@@ -66,19 +66,19 @@ pub(crate) fn take(
 }
 
 /// The first token after `after` that has steps.
-fn next_token(tables: &Tables<'_>, after: LogIndex) -> Result<Option<LogIndex>, IndexError> {
+fn next_token(tables: &Tables<'_>, after: Index) -> Result<Option<Index>, IndexError> {
     let start = key_of(after, u32::MAX);
     let first = tables.cut_steps.range::<&[u8]>(start.as_slice()..)?.next();
     first.map(|row| Ok(parse_key(row?.0.value())?.index)).transpose()
 }
 
-impl Index {
+impl IndexDb {
     /// Drops the steps of the turns that have no cuts any more, and of those that `is_void` names.
     pub(super) fn drop_unfinished_cuts(
         &mut self,
         is_void: impl Fn(&Turn) -> bool,
     ) -> Result<(), IndexError> {
-        let mut after = LogIndex::ZERO;
+        let mut after = Index::ZERO;
         while self.state.cut_digest != Digest::default()
             && let Some(token) = next_token(self.agreed()?, after)?
         {

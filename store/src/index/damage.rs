@@ -4,7 +4,7 @@ use std::path::Path;
 
 use redb::{ReadableTable, TableDefinition};
 
-use super::{Index, IndexError};
+use super::{IndexDb, IndexError};
 
 const ROWS: TableDefinition<'_, u32, &str> = TableDefinition::new("rows");
 const ROW_COUNT: u32 = 400;
@@ -16,7 +16,7 @@ fn text(number: u32) -> String {
 
 /// The bytes of an index as a kill leaves them, and as a clean stop does.
 fn files(path: &Path) -> [Vec<u8>; 2] {
-    let mut index = Index::open(path).unwrap();
+    let mut index = IndexDb::open(path).unwrap();
     let mut table = index.tables().unwrap().open_table(ROWS).unwrap();
     for number in 0..ROW_COUNT {
         table.insert(number, text(number).as_str()).unwrap();
@@ -32,7 +32,7 @@ fn files(path: &Path) -> [Vec<u8>; 2] {
 
 fn is_refused(path: &Path, bytes: &[u8], what: &str) -> bool {
     std::fs::write(path, bytes).unwrap();
-    let index = match Index::open(path) {
+    let index = match IndexDb::open(path) {
         Err(error) => {
             assert!(IndexError::is_damage(&error), "{what}: {error:?}");
             return true;

@@ -19,7 +19,7 @@ use super::change_rows::{
     self, BY_PIN, directory_prefix, pin_prefix, place_prefix, row_key, winner_prefix,
 };
 use super::error::IndexError;
-use super::{Index, tables};
+use super::{IndexDb, tables};
 
 /// Rows of one file that are read at a time.
 const PAGE_ROWS: usize = 1_024;
@@ -73,7 +73,7 @@ fn named(all: &BTreeSet<impl ToString>) -> NamedFiles {
     NamedFiles { count: wide(all.len()), paths: first.collect() }
 }
 
-impl Index {
+impl IndexDb {
     /// What forgetting a path does; `None` if no file was ever there, as far as the past reaches.
     ///
     /// # Errors

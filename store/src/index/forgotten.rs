@@ -5,7 +5,7 @@
 
 use std::ops::Bound;
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::history_rows::{HistoryFilter, HistoryKey};
 use pickbox_types::name::RelPath;
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::change_rows::{KeyTable, end_of, row_key};
 use super::error::IndexError;
 use super::tables::{self, Tables};
-use super::{Index, NO_TRANSACTION};
+use super::{IndexDb, NO_TRANSACTION};
 
 /// Begins the keys by forgotten content, in the table of the keys of changes.
 const BY_FORGOTTEN: &[u8] = b"x";
@@ -39,7 +39,7 @@ fn prefix(content: ContentId) -> Vec<u8> {
 pub(super) fn forgotten_at(
     keys: &impl KeyTable,
     content: ContentId,
-) -> Result<Option<LogIndex>, IndexError> {
+) -> Result<Option<Index>, IndexError> {
     let (start, end) = (prefix(content), end_of(&prefix(content)));
     let last = keys.range::<&[u8]>(start.as_slice()..end.as_slice())?.next_back();
     last.map(|row| Ok(row_key(row?.0.value())?.index)).transpose()
@@ -55,12 +55,12 @@ pub(super) fn write_forgotten(
     Ok(())
 }
 
-impl Index {
+impl IndexDb {
     /// Forgets the old versions of these paths, as the last step of entry `index`.
     pub(super) fn forget<'a>(
         &mut self,
         paths: impl Iterator<Item = &'a RelPath>,
-        index: LogIndex,
+        index: Index,
     ) -> Result<(), IndexError> {
         let mut ordinal = 0_u32;
         for path in paths {
@@ -82,7 +82,7 @@ impl Index {
 
     /// The last entry that ordered something to be forgotten; zero if there is none.
     #[must_use]
-    pub fn last_forget(&self) -> LogIndex {
+    pub fn last_forget(&self) -> Index {
         self.state.last_forget
     }
 
@@ -91,7 +91,7 @@ impl Index {
     /// # Errors
     /// When the database fails.
     pub fn is_forgotten(&self, content: ContentId) -> Result<bool, IndexError> {
-        if self.state.last_forget == LogIndex::ZERO {
+        if self.state.last_forget == Index::ZERO {
             return Ok(false);
         }
         let Some(at) = forgotten_at(&self.agreed()?.change_keys, content)? else {

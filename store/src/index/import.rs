@@ -22,7 +22,7 @@ use super::pages::{PAGE_BYTES_MAX, PAGE_FORMAT, PAGE_HEAD_BYTES, PAGE_MAGIC, Pag
 use super::state::State;
 use super::tables::{self, INCOMING, LIVE, Tables};
 use super::transaction::OpenTransaction;
-use super::{CHANGES_PER_COMMIT, Index, validate};
+use super::{CHANGES_PER_COMMIT, IndexDb, validate};
 use crate::agreed::{write_history, write_row};
 
 /// Why a page or a state was refused: fetch it again, perhaps from another node.
@@ -122,7 +122,7 @@ impl Importer {
     }
 }
 
-impl Index {
+impl IndexDb {
     /// Begins to receive a state, and discards one that was not finished.
     ///
     /// # Errors
@@ -183,7 +183,7 @@ impl Index {
     }
 }
 
-impl Index {
+impl IndexDb {
     /// Refuses a state that cannot follow the one of this node. A later position in an earlier term is from another
     /// log, and so is the same position with other content.
     fn follows(&self, head: &State) -> Result<(), ImportError> {

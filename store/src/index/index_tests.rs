@@ -1,6 +1,6 @@
 //! Tests of entries, sessions, commits and pages.
 
-use pickbox_raft_core::ids::{Incarnation, Index as LogIndex, NodeId, Serial, Term};
+use pickbox_raft_core::ids::{Incarnation, Index, NodeId, Serial, Term};
 use pickbox_raft_core::log::{Content, Entry, Payload};
 use pickbox_raft_core::members::{Member, MemberRole, Members};
 use pickbox_types::level::Level;
@@ -8,7 +8,7 @@ use pickbox_types::op::{CHANGE_BYTES_MAX, Change, OPS_MAX, Op, Outcome};
 use pickbox_types::record::FileId;
 use redb::{ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition};
 
-use super::{Cursor, EntryResult, ImportError, Index, IndexError, Received};
+use super::{Cursor, EntryResult, ImportError, IndexDb, IndexError, Received};
 use crate::agreed::world::*;
 use crate::agreed::{level, payload};
 
@@ -48,7 +48,7 @@ fn repeated_and_stale_proposals_change_nothing() {
     let stranger = world.propose(7, 2, data(vec![create("g", file("two"))]));
     assert!(matches!(stranger.what, EntryResult::Stale { .. }));
     assert_eq!((world.index.digest(), world.listing()), before);
-    assert_eq!(world.index.position().index, LogIndex::new(5), "the position moves all the same");
+    assert_eq!(world.index.position().index, Index::new(5), "the position moves all the same");
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn a_change_over_its_bounds_is_not_encoded() {
 fn entries_come_without_gap() {
     let mut world = World::new();
     let entry =
-        |index| Entry { index: LogIndex::new(index), term: Term::new(1), content: Content::Noop };
+        |index| Entry { index: Index::new(index), term: Term::new(1), content: Content::Noop };
     world.index.apply(&entry(1)).unwrap();
     for wrong in [1, 3] {
         let error = world.index.apply(&entry(wrong)).unwrap_err();
@@ -150,7 +150,7 @@ fn members_are_kept_and_name_the_conflicts() {
 fn a_kill_takes_the_index_back_to_the_checkpoint_and_the_log_brings_it_forward() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("index.redb");
-    let mut world = World::over(Index::open(&path).unwrap());
+    let mut world = World::over(IndexDb::open(&path).unwrap());
     world.done(1, create("f", file("one")));
     world.index.checkpoint().unwrap();
     let (position, digest) = (world.index.position(), world.index.digest());
@@ -161,7 +161,7 @@ fn a_kill_takes_the_index_back_to_the_checkpoint_and_the_log_brings_it_forward()
     let killed = folder.path().join("killed.redb");
     std::fs::copy(&path, &killed).unwrap();
 
-    let mut index = Index::open(&killed).unwrap();
+    let mut index = IndexDb::open(&killed).unwrap();
     assert_eq!((index.position(), index.digest()), (position, digest));
     for entry in world.log.iter().filter(|entry| entry.index > position.index) {
         index.apply(entry).unwrap();
@@ -183,7 +183,7 @@ fn the_open_transaction_is_committed_by_itself_after_many_changes() {
     assert!(world.index.position().index > before.index);
 }
 
-fn pages(index: &mut Index, bytes_max: usize) -> Vec<Vec<u8>> {
+fn pages(index: &mut IndexDb, bytes_max: usize) -> Vec<Vec<u8>> {
     let snapshot = index.snapshot().unwrap();
     let (mut cursor, mut pages) = (Some(Cursor::default()), Vec::new());
     while let Some(from) = cursor {
@@ -194,7 +194,7 @@ fn pages(index: &mut Index, bytes_max: usize) -> Vec<Vec<u8>> {
     pages
 }
 
-fn import(index: &mut Index, pages: &[Vec<u8>]) -> Result<(), ImportError> {
+fn import(index: &mut IndexDb, pages: &[Vec<u8>]) -> Result<(), ImportError> {
     let mut importer = index.import_start()?;
     for page in pages {
         index.import_page(&mut importer, page)?;
@@ -225,7 +225,7 @@ fn pages_carry_the_whole_state_and_leave_other_tables_alone() {
         other.done(1, create("own", file("own")));
         let newer = other.index.position();
         // The receiver is behind: begin from an index that has seen less.
-        let mut index = Index::in_memory().unwrap();
+        let mut index = IndexDb::in_memory().unwrap();
         index.apply(&other.log[0]).unwrap();
         index.tables().unwrap().open_table(OTHER).unwrap().insert(1, 2).unwrap();
         import(&mut index, &sent).unwrap();
@@ -242,7 +242,7 @@ fn what_was_remembered_of_a_directory_ends_with_the_state_it_was_of() {
     let mut sender = World::new();
     let d = sender.done(1, create("d", directory()));
     let f = sender.done(1, Op::Create { at: at(d, "d/f"), new: file("one") });
-    let mut index = Index::in_memory().unwrap();
+    let mut index = IndexDb::in_memory().unwrap();
     for entry in &sender.log {
         index.apply(entry).unwrap();
     }
@@ -268,7 +268,7 @@ fn an_older_state_is_not_installed() {
 #[test]
 fn damaged_pages_are_found() {
     let sent = pages(&mut small_world().index, 1000);
-    let mut index = Index::in_memory().unwrap();
+    let mut index = IndexDb::in_memory().unwrap();
     for (number, page) in sent.iter().enumerate() {
         for at in 0..page.len() {
             let mut bad = sent.clone();
@@ -289,7 +289,7 @@ fn pages_out_of_order_or_of_another_state_are_refused() {
     assert!(sent.len() > 3);
     world.done(1, create("newer", file("newer")));
     let newer = pages(&mut world.index, 30);
-    let mut index = Index::in_memory().unwrap();
+    let mut index = IndexDb::in_memory().unwrap();
     let mut importer = index.import_start().unwrap();
     assert_eq!(index.import_page(&mut importer, &sent[0]).unwrap(), Received::More);
     for wrong in [&sent[0], &sent[2], &newer[1]] {
@@ -312,7 +312,7 @@ fn a_state_that_does_not_add_up_is_refused() {
     // A digest that does not match the rows.
     world.index.state.digest.add(b"k", b"v");
     let sent = pages(&mut world.index, 1000);
-    let mut index = Index::in_memory().unwrap();
+    let mut index = IndexDb::in_memory().unwrap();
     assert!(matches!(import(&mut index, &sent), Err(ImportError::Mismatch("the root digest"))));
     world.index.state.digest.remove(b"k", b"v");
     assert_eq!(world.index.digest(), digest);
@@ -325,7 +325,7 @@ fn a_state_that_does_not_add_up_is_refused() {
 #[test]
 fn index_and_snapshot_may_move_to_another_thread() {
     fn may_move<T: Send>() {}
-    may_move::<Index>();
+    may_move::<IndexDb>();
     may_move::<super::Snapshot>();
     may_move::<super::Importer>();
 }
@@ -335,7 +335,7 @@ fn index_and_snapshot_may_move_to_another_thread() {
 fn an_index_of_another_format_is_refused() {
     let home = tempfile::tempdir().unwrap();
     let path = home.path().join("index.redb");
-    Index::open(&path).unwrap().checkpoint().unwrap();
+    IndexDb::open(&path).unwrap().checkpoint().unwrap();
     let older = redb::Database::create(&path).unwrap();
     let txn = older.begin_write().unwrap();
     {
@@ -346,7 +346,7 @@ fn an_index_of_another_format_is_refused() {
     }
     txn.commit().unwrap();
     drop(older);
-    let error = Index::open(&path).unwrap_err();
+    let error = IndexDb::open(&path).unwrap_err();
     assert!(matches!(error, IndexError::Format { found: 1 }), "{error}");
     let said = error.to_string();
     assert!(said.contains("has format 1, but this program reads format 8"), "{said}");
@@ -363,13 +363,13 @@ fn the_format_of_the_rows_goes_with_the_level() {
         let table = database.begin_read().unwrap().open_table(super::tables::STATE).unwrap();
         table.get(super::STATE_ROW).unwrap().unwrap().value()[0]
     };
-    let mut world = World::over(Index::open(&path).unwrap());
+    let mut world = World::over(IndexDb::open(&path).unwrap());
     let before = world.put(1, "before", file("text"));
     world.index.checkpoint().unwrap();
     let World { index, log, serials, next_ms } = world;
     drop(index);
     assert_eq!((format(), before.ordinal), (8, 0));
-    let mut world = World { index: Index::open(&path).unwrap(), log, serials, next_ms };
+    let mut world = World { index: IndexDb::open(&path).unwrap(), log, serials, next_ms };
     assert_eq!(world.outcome(1, Op::Raise(level::TEST_LEVEL)), Outcome::Raised);
     let raised = world.index.position().index;
     let after = world.put(1, "after", file("text"));
@@ -379,9 +379,9 @@ fn the_format_of_the_rows_goes_with_the_level() {
     drop(world);
     let raised_to = level::edition(level::TEST_LEVEL).unwrap();
     assert_eq!(u16::from(format()), raised_to.index);
-    let index = Index::open(&path).unwrap();
+    let index = IndexDb::open(&path).unwrap();
     assert_eq!((index.level(), index.raised()), (level::TEST_LEVEL, Some(raised)));
-    let mut again = Index::in_memory().unwrap();
+    let mut again = IndexDb::in_memory().unwrap();
     for entry in &log {
         again.apply(entry).unwrap();
     }
@@ -393,7 +393,7 @@ fn the_format_of_the_rows_goes_with_the_level() {
 fn a_file_that_holds_little_becomes_small() {
     let home = tempfile::tempdir().unwrap();
     let path = home.path().join("index.redb");
-    let mut world = World::over(Index::open(&path).unwrap());
+    let mut world = World::over(IndexDb::open(&path).unwrap());
     for step in 0..2_000 {
         world.put(1, &format!("f{step}"), file("text"));
     }
@@ -414,7 +414,7 @@ fn a_file_that_holds_little_becomes_small() {
     super::shrink(&mut database).unwrap();
     drop(database);
     assert!(len() < before / 2, "{before} bytes became {}", len());
-    let index = Index::open(&path).unwrap();
+    let index = IndexDb::open(&path).unwrap();
     assert_eq!((index.digest(), index.counts().files), (digest, 1));
     let (state, mib) = (super::state::State::default(), 1 << 20);
     assert!(!super::is_wasteful(32 * mib, &state) && super::is_wasteful(33 * mib, &state));

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft_core::ids::{Index as LogIndex, LogPosition, NodeId, Serial, Term};
+use pickbox_raft_core::ids::{Index, LogPosition, NodeId, Serial, Term};
 use pickbox_raft_core::members::Members;
 use pickbox_types::history_rows::{HistoryKey, HistoryRow};
 use pickbox_types::op::Incoming;
@@ -13,7 +13,7 @@ use redb::ReadableTable;
 
 use super::state::State;
 use super::tables::{LIVE, Tables};
-use super::{Cursor, ImportError, Index};
+use super::{Cursor, ImportError, IndexDb};
 use crate::agreed::world::*;
 use crate::agreed::{write_history, write_row};
 
@@ -32,7 +32,7 @@ fn give(forge: impl FnOnce(&mut Forger<'_>)) -> Result<(), ImportError> {
         index.txn = Some(super::OpenTransaction::new(txn).unwrap());
     }
     let snapshot = world.index.snapshot().unwrap();
-    let mut index = Index::in_memory().unwrap();
+    let mut index = IndexDb::in_memory().unwrap();
     let mut importer = index.import_start()?;
     let mut cursor = Some(Cursor::default());
     while let Some(from) = cursor {
@@ -59,7 +59,7 @@ impl Forger<'_> {
         };
         let all = (1..9).flat_map(|index| (0..3).map(move |ordinal| (index, ordinal)));
         let mut all =
-            all.map(|(index, ordinal)| FileId { epoch: 0, index: LogIndex::new(index), ordinal });
+            all.map(|(index, ordinal)| FileId { epoch: 0, index: Index::new(index), ordinal });
         all.find_map(|id| Some((id, named(&id)?))).unwrap()
     }
 
@@ -93,7 +93,7 @@ impl Forger<'_> {
             first.1.value().to_vec()
         };
         let mut row: HistoryRow = super::tables::decode(&bytes, "a row").unwrap();
-        row.key = HistoryKey { index: LogIndex::new(index), ordinal: 40 };
+        row.key = HistoryKey { index: Index::new(index), ordinal: 40 };
         alter(&mut row);
         write_history(&mut self.tables, self.state, &row).unwrap();
     }
@@ -106,7 +106,7 @@ impl Forger<'_> {
 }
 
 fn id(index: u64, ordinal: u32) -> FileId {
-    FileId { epoch: 0, index: LogIndex::new(index), ordinal }
+    FileId { epoch: 0, index: Index::new(index), ordinal }
 }
 
 #[track_caller]
@@ -191,7 +191,7 @@ fn conflicts_have_both_sides() {
     });
     refused("a row refers to a missing row", |forger| {
         let (version, copy) = (VersionVector::default(), id(1, 7));
-        let line = LosingLine { version, copy, since: LogIndex::new(1), wall_ms: 0 };
+        let line = LosingLine { version, copy, since: Index::new(1), wall_ms: 0 };
         forger.alter("f", |record| record.losing.push(line));
     });
     refused("a row refers to a missing row", |forger| {
@@ -205,7 +205,7 @@ fn conflicts_have_both_sides() {
 /// fault 62: numbers at their maximum, which has no successor.
 #[test]
 fn numbers_have_a_next_one() {
-    refused("the position", |forger| forger.state.position.index = LogIndex::new(u64::MAX));
+    refused("the position", |forger| forger.state.position.index = Index::new(u64::MAX));
     refused("the position", |forger| {
         forger.state.position = LogPosition { term: Term::new(u64::MAX), ..forger.state.position };
     });

@@ -1,12 +1,12 @@
 //! Where a file or directory is, or was when it was deleted.
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::history_rows::{HistoryFilter, HistoryKey};
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::record::{Attributes, Body, FileId};
 
 use super::error::IndexError;
-use super::{Index, tables};
+use super::{IndexDb, tables};
 
 /// Names something that may have been deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub(crate) struct LastPlace {
     pub(crate) attributes: Option<Attributes>,
 }
 
-impl Index {
+impl IndexDb {
     /// The last place of something; `None` if neither the tree nor the history has it.
     pub(crate) fn last_place(&self, of: &Trace) -> Result<Option<LastPlace>, IndexError> {
         let id = match of {
@@ -46,7 +46,7 @@ impl Index {
         }
         let Some(row) = self.newest_history(&filter, 1)?.pop() else { return Ok(None) };
         // The exact past knows the directory by its identity, whatever has happened to its path since.
-        let before = LogIndex::new(row.key.index.get().saturating_sub(1));
+        let before = Index::new(row.key.index.get().saturating_sub(1));
         if self.check_exact(before).is_ok()
             && let Some(last) = self.entry_at(&row.path, before)?.filter(|last| last.id == id)
         {

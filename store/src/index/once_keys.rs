@@ -78,7 +78,7 @@ mod tests {
 
     use super::*;
     use crate::agreed::world::World;
-    use crate::index::{Cursor, Index};
+    use crate::index::{Cursor, IndexDb};
 
     fn claim(key: u64, ticket: u64) -> KeyClaim {
         KeyClaim { key: KeyHash::of(&key.to_be_bytes()), ttl_ms: ENDED_KEY_KEPT_MS, ticket }
@@ -93,7 +93,7 @@ mod tests {
         let claims = (0..50).map(|key| Op::Once(claim(key, 1))).collect();
         assert_eq!(world.outcomes(1, claims), vec![Outcome::Transacted; 50]);
         let snapshot = world.index.snapshot().unwrap();
-        let mut joined = Index::in_memory().unwrap();
+        let mut joined = IndexDb::in_memory().unwrap();
         let (mut importer, mut next) = (joined.import_start().unwrap(), Some(Cursor::default()));
         while let Some(cursor) = next {
             let page = snapshot.page(&cursor, 100).unwrap();
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn a_key_each_hour_leaves_the_rows_of_two_days() {
-        let mut index = Index::in_memory().unwrap();
+        let mut index = IndexDb::in_memory().unwrap();
         let counted = index.txn.as_mut().unwrap().change_agreed(|tables| {
             for hour in 0..240 {
                 let now_ms = hour * 3_600_000;

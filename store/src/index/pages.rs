@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::error::IndexError;
 use super::state::State;
 use super::tables::{self, LIVE, STATE};
-use super::{Index, STATE_ROW};
+use super::{IndexDb, STATE_ROW};
 
 /// Maximum size of a page.
 pub const PAGE_BYTES_MAX: usize = 1024 * 1024;
@@ -111,7 +111,7 @@ pub(crate) struct PageInfo {
     pub(crate) rows: u32,
 }
 
-impl Index {
+impl IndexDb {
     /// A snapshot of the current state. Commits.
     ///
     /// # Errors

@@ -2,7 +2,7 @@
 
 use std::ops::{Bound, ControlFlow};
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::history_rows::HistoryKey;
 use pickbox_types::level::Level;
 use pickbox_types::past::{
@@ -12,7 +12,7 @@ use pickbox_types::past::{
 use pickbox_types::snapshots::{SnapshotRefusal, SnapshotSet};
 use redb::ReadableTable;
 
-use super::Index;
+use super::IndexDb;
 use super::change_rows::{self, BY_JOB, row_key};
 use super::error::IndexError;
 use super::past_times::OwnClock;
@@ -21,7 +21,7 @@ use super::past_times::OwnClock;
 pub(super) const LOOKED_MAX: usize = 8_000;
 
 /// The key that sorts after all rows of an entry.
-fn end_of_entry(index: LogIndex) -> HistoryKey {
+fn end_of_entry(index: Index) -> HistoryKey {
     HistoryKey { index, ordinal: u32::MAX }
 }
 
@@ -30,7 +30,7 @@ fn head_of(row: &[u8]) -> Result<ChangeHead, IndexError> {
     head.map_err(|_| IndexError::Corrupt("a change"))
 }
 
-impl Index {
+impl IndexDb {
     /// How far the exact past reaches; `None` until the cluster has the level that records it.
     #[must_use]
     pub fn past(&self) -> Option<&PastExtent> {
@@ -47,7 +47,7 @@ impl Index {
     ///
     /// # Errors
     /// With the reason why it is not.
-    pub fn check_exact(&self, index: LogIndex) -> Result<(), PastRefusal> {
+    pub fn check_exact(&self, index: Index) -> Result<(), PastRefusal> {
         let newest = self.position().index;
         if index >= newest {
             return if index == newest { Ok(()) } else { Err(PastRefusal::TooLate(newest)) };
@@ -89,7 +89,7 @@ impl Index {
     }
 
     /// The time of the last change up to an index at which the tree is exact.
-    fn time_of(&self, index: LogIndex) -> Result<u64, IndexError> {
+    fn time_of(&self, index: Index) -> Result<u64, IndexError> {
         let past = &self.state.past;
         if let [snapshot, ..] = self.snapshots().within(index..index.next()) {
             return Ok(snapshot.changed_ms);

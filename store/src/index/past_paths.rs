@@ -5,7 +5,7 @@ use pickbox_types::past::ChangeRow;
 use pickbox_types::record::{Body, FileId};
 use redb::ReadableTable;
 
-use super::Index;
+use super::IndexDb;
 use super::change_rows::{self, end_of, place_prefix, row_key};
 use super::error::IndexError;
 
@@ -14,7 +14,7 @@ const STATES_MAX: usize = 1_000;
 /// Directories that are followed for one component of a path, the newest first.
 const DIRECTORIES_MAX: usize = 64;
 
-impl Index {
+impl IndexDb {
     /// The files that have or had the last name of a path, in any directory that has or had the names before it. Each
     /// comes with every body that it had under that name.
     ///

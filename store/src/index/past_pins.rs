@@ -14,7 +14,7 @@ use super::error::IndexError;
 use super::forgotten::forgotten_at;
 use super::state::State;
 use super::tables::{LIVE, STATE};
-use super::{Index, Reader, STATE_ROW};
+use super::{IndexDb, Reader, STATE_ROW};
 
 /// Which pins to list.
 #[derive(Clone, Copy, Debug)]
@@ -61,7 +61,7 @@ pub(super) fn pins(
     Ok(pins)
 }
 
-impl Index {
+impl IndexDb {
     /// Whether a snapshot has this content in a state that has ended.
     ///
     /// # Errors
@@ -89,7 +89,7 @@ impl Index {
 }
 
 impl Reader {
-    /// As [`Index::is_pinned`].
+    /// As [`IndexDb::is_pinned`].
     ///
     /// # Errors
     /// When the database fails.
@@ -97,7 +97,7 @@ impl Reader {
         Ok(!committed_pins(&self.begin()?, PinRange::Of(content), 1)?.is_empty())
     }
 
-    /// As [`Index::pins`].
+    /// As [`IndexDb::pins`].
     ///
     /// # Errors
     /// When the database fails.

@@ -4,12 +4,12 @@
 //! from before it. The clock of the node that is asked then decides, since the user read the time on that host. Between
 //! the clocks of two other hosts nothing can decide.
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::history_rows::HistoryKey;
 use pickbox_types::past::{PastExtent, PastRefusal};
 use redb::ReadableTable;
 
-use super::Index;
+use super::IndexDb;
 use super::change_rows::{self, BY_TIME, end_of, row_key, time_prefix};
 use super::error::IndexError;
 use super::past::LOOKED_MAX;
@@ -23,14 +23,14 @@ pub struct OwnClock<'a> {
     pub now_ms: u64,
 }
 
-impl Index {
+impl IndexDb {
     /// The last entry up to a time.
     pub(super) fn index_at(
         &self,
         past: &PastExtent,
         wall_ms: u64,
         clock: OwnClock<'_>,
-    ) -> Result<Result<LogIndex, PastRefusal>, IndexError> {
+    ) -> Result<Result<Index, PastRefusal>, IndexError> {
         let Some(last) =
             self.last_up_to(wall_ms, None)?.filter(|key| key.index >= past.exact_since())
         else {

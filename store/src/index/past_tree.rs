@@ -1,10 +1,10 @@
 //! The tree at an index: the present records that were there then, and the states that have ended since.
 //!
-//! The callers check with [`Index::check_exact`] that the index is part of the exact past.
+//! The callers check with [`IndexDb::check_exact`] that the index is part of the exact past.
 
 use std::ops::ControlFlow;
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::history_rows::HistoryKey;
 use pickbox_types::level::Level;
 use pickbox_types::name::{Name, PATH_BYTES_MAX, RelPath};
@@ -17,7 +17,7 @@ use super::change_rows::{
     self, directory_prefix, directory_time_prefix, end_of, place_prefix, row_key,
 };
 use super::error::IndexError;
-use super::{Index, tables};
+use super::{IndexDb, tables};
 use crate::agreed::tree;
 
 /// Most names that one page looks at. Names that a directory had only at other times count too.
@@ -33,13 +33,13 @@ pub struct StateAt {
     /// Its state.
     pub state: FileState,
     /// The newest entry that renamed or moved it or a directory above it.
-    last_move: LogIndex,
+    last_move: Index,
 }
 
 impl StateAt {
     /// The entry since which the path held just this content.
     #[must_use]
-    pub fn version(&self) -> LogIndex {
+    pub fn version(&self) -> Index {
         self.last_move.max(self.state.made)
     }
 }
@@ -49,7 +49,7 @@ impl StateAt {
 struct Listed {
     id: FileId,
     path: RelPath,
-    last_move: LogIndex,
+    last_move: Index,
     /// The last name that was looked at.
     after: Option<Name>,
     /// The next present names, the last one first; `None` when there are no more.
@@ -58,15 +58,15 @@ struct Listed {
     former: Option<Name>,
 }
 
-impl Index {
+impl IndexDb {
     /// What was at a path just after an entry. The folder itself has no state.
     ///
     /// # Errors
     /// When the database fails.
-    pub fn entry_at(&self, path: &RelPath, index: LogIndex) -> Result<Option<StateAt>, IndexError> {
+    pub fn entry_at(&self, path: &RelPath, index: Index) -> Result<Option<StateAt>, IndexError> {
         let mut found: Option<StateAt> = None;
         for name in path.names() {
-            let above = found.map_or((FileId::ROOT, LogIndex::ZERO), |it| (it.id, it.last_move));
+            let above = found.map_or((FileId::ROOT, Index::ZERO), |it| (it.id, it.last_move));
             found = self.child_at(above, &name, self.lookup(above.0, &name)?, index)?;
             if found.is_none() {
                 break;
@@ -79,7 +79,7 @@ impl Index {
     ///
     /// # Errors
     /// When the database fails.
-    pub fn directory_time_at(&self, id: FileId, index: LogIndex) -> Result<Time, IndexError> {
+    pub fn directory_time_at(&self, id: FileId, index: Index) -> Result<Time, IndexError> {
         if self.level() < Level::UNTRACK {
             return Ok(Time::default());
         }
@@ -92,7 +92,7 @@ impl Index {
 
     /// The first row after an entry among those whose keys have this prefix. Their states follow one another, so only
     /// this one can span the entry.
-    fn first_ended(&self, prefix: &[u8], index: LogIndex) -> Result<Option<ChangeRow>, IndexError> {
+    fn first_ended(&self, prefix: &[u8], index: Index) -> Result<Option<ChangeRow>, IndexError> {
         let (agreed, start) = (self.agreed()?, HistoryKey { index, ordinal: u32::MAX }.to_bytes());
         let (start, end) = ([prefix, &start].concat(), end_of(prefix));
         let first = agreed.change_keys.range::<&[u8]>(start.as_slice()..end.as_slice())?.next();
@@ -109,7 +109,7 @@ impl Index {
         &self,
         directory: FileId,
         name: &Name,
-        mut after: LogIndex,
+        mut after: Index,
         limit: usize,
     ) -> Result<Vec<(FileId, FileState)>, IndexError> {
         let (prefix, mut states) = (place_prefix(directory, name), Vec::new());
@@ -125,10 +125,10 @@ impl Index {
     /// What a directory had under a name at an index. `present` is what it has there now.
     fn child_at(
         &self,
-        (directory, last_move): (FileId, LogIndex),
+        (directory, last_move): (FileId, Index),
         name: &Name,
         present: Option<FileId>,
-        index: LogIndex,
+        index: Index,
     ) -> Result<Option<StateAt>, IndexError> {
         let agreed = self.agreed()?;
         let found = |id, state: FileState| {
@@ -211,10 +211,10 @@ impl Index {
         directory: Option<&StateAt>,
         path: RelPath,
         after: Option<Name>,
-        index: LogIndex,
+        index: Index,
     ) -> Result<Listed, IndexError> {
         let (id, last_move) =
-            directory.map_or((FileId::ROOT, LogIndex::ZERO), |it| (it.id, it.last_move));
+            directory.map_or((FileId::ROOT, Index::ZERO), |it| (it.id, it.last_move));
         let is_past = index < self.position().index;
         let former = if is_past { self.former_name(id, after.as_ref())? } else { None };
         Ok(Listed { id, path, last_move, after, present: Some(Vec::new()), former })

@@ -2,9 +2,9 @@
 
 use super::error::IndexError;
 use super::transaction::OpenTransaction;
-use super::{Importer, Index, read_state};
+use super::{Importer, IndexDb, read_state};
 
-impl Index {
+impl IndexDb {
     /// Undoes everything since the last commit, so that the next input finds the same state without a new database.
     ///
     /// # Errors

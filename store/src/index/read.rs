@@ -14,7 +14,7 @@ use redb::{
     StorageError, TableError,
 };
 
-use super::Index;
+use super::IndexDb;
 use super::cursor::TableCursor;
 use super::error::IndexError;
 use super::tables::{self, LIVE};
@@ -23,7 +23,7 @@ use crate::agreed::tree;
 /// Finds the record of a file.
 pub(crate) type RecordLookup<'t> = dyn FnMut(FileId) -> Result<Option<Record>, IndexError> + 't;
 
-impl Index {
+impl IndexDb {
     /// The record of a file. The folder itself ([`FileId::ROOT`]) has none.
     ///
     /// # Errors
@@ -377,7 +377,7 @@ impl Reader {
         Ok(files)
     }
 
-    /// As [`Index::holders_of_content`].
+    /// As [`IndexDb::holders_of_content`].
     ///
     /// # Errors
     /// When the database fails.

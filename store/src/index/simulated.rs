@@ -3,10 +3,10 @@
 use pickbox_fs::File;
 use redb::Database;
 
-use super::{Index, IndexError, Overflow};
+use super::{IndexDb, IndexError, Overflow};
 use crate::redb_file::FileBackend;
 
-impl Index {
+impl IndexDb {
     /// Opens the database in this open file, or makes it if the file is empty.
     ///
     /// # Errors

@@ -6,7 +6,7 @@ use pickbox_types::op::{Location, Op, Parent};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::agreed::world::*;
-use crate::index::{Cursor, Index};
+use crate::index::{Cursor, IndexDb};
 
 /// CPU time of this thread, without that of other work on the machine.
 fn cpu() -> Duration {
@@ -33,7 +33,7 @@ fn measure(what: &str, world: &mut World, changes: Vec<Vec<Op>>) {
 #[ignore = "measures"]
 fn speed_of_apply() {
     let folder = tempfile::tempdir().unwrap();
-    let mut world = World::over(Index::open(&folder.path().join("index.redb")).unwrap());
+    let mut world = World::over(IndexDb::open(&folder.path().join("index.redb")).unwrap());
     let deep = world.put(1, "a/b/c/d/x", file("x"));
     let parent = world.record(deep).parent;
     let create = |name: String, text: &str| Op::Create {
@@ -66,7 +66,7 @@ fn speed_of_apply() {
 #[ignore = "measures"]
 fn speed_of_pages() {
     let folder = tempfile::tempdir().unwrap();
-    let mut world = World::over(Index::open(&folder.path().join("index.redb")).unwrap());
+    let mut world = World::over(IndexDb::open(&folder.path().join("index.redb")).unwrap());
     for batch in 0..100 {
         let ops =
             (0..1000).map(|n| create(&format!("{batch}-{n}"), file(&n.to_string()))).collect();
@@ -84,7 +84,7 @@ fn speed_of_pages() {
     }
     let count = u32::try_from(pages.len()).unwrap();
     println!("{count} pages of 512 KiB, {:?} each", cpu().saturating_sub(start) / count);
-    let mut index = Index::open(&folder.path().join("other.redb")).unwrap();
+    let mut index = IndexDb::open(&folder.path().join("other.redb")).unwrap();
     let mut importer = index.import_start().unwrap();
     let start = cpu();
     for page in &pages {

@@ -16,7 +16,7 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft_core::ids::{Incarnation, Index as LogIndex, Serial};
+use pickbox_raft_core::ids::{Incarnation, Index, Serial};
 use pickbox_types::name::Name;
 use pickbox_types::record::{Attributes, Body};
 use serde::{Deserialize, Serialize};
@@ -40,7 +40,7 @@ pub struct ProposalNote {
     /// The row of each operation, in order; `None` for operations of clients.
     pub rows: Vec<Option<ProposedRow>>,
     /// The last entry that was applied when it was made. Versions before 0.5.0 neither write nor read it.
-    pub after: Option<LogIndex>,
+    pub after: Option<Index>,
 }
 
 /// The row that one operation is about.

@@ -16,7 +16,7 @@ use super::stored::{FILES, ROWS};
 use super::{LocalId, Placed, Seen};
 use crate::index::cache::CachedTable;
 use crate::index::cursor::TableCursor;
-use crate::index::{Index, IndexError, Reader};
+use crate::index::{IndexDb, IndexError, Reader};
 
 /// The placed tables in the open transaction.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ impl<'t> Tables<'t> {
     ///
     /// # Errors
     /// After a commit failed.
-    pub fn of(index: &'t Index) -> Result<Self, IndexError> {
+    pub fn of(index: &'t IndexDb) -> Result<Self, IndexError> {
         let (open, cache) = (index.transaction()?.placed(), index.placed_cache());
         Ok(Self {
             rows: cache.rows.over(open),

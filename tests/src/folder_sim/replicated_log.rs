@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use pickbox_raft_core::ids::{Index as LogIndex, NodeId, Term};
+use pickbox_raft_core::ids::{Index, NodeId, Term};
 use pickbox_raft_core::log::{Content, Entry, Payload};
 use pickbox_raft_core::members::Members;
 use pickbox_store::agreed::payload;
-use pickbox_store::index::{Index, IndexError};
+use pickbox_store::index::{IndexDb, IndexError};
 use pickbox_types::content_id::ContentId;
 use pickbox_types::files::Step;
 use pickbox_types::name::RelPath;
@@ -26,7 +26,7 @@ pub(super) type Tree = BTreeMap<String, (FileId, Body)>;
 pub(super) struct ReplicatedLog {
     entries: Vec<Entry>,
     /// All entries are applied to it.
-    applied: Index,
+    applied: IndexDb,
     /// Its records.
     records: BTreeMap<FileId, Record>,
     /// Each state that a record has had after an entry.
@@ -38,13 +38,13 @@ pub(super) struct ReplicatedLog {
 }
 
 /// An index as a number of entries.
-pub(super) fn length_at(index: LogIndex) -> usize {
+pub(super) fn length_at(index: Index) -> usize {
     usize::try_from(index.get()).unwrap_or(usize::MAX)
 }
 
 /// The index of the last of so many entries.
-pub(super) fn index_at(length: usize) -> LogIndex {
-    LogIndex::new(u64::try_from(length).unwrap_or(u64::MAX))
+pub(super) fn index_at(length: usize) -> Index {
+    Index::new(u64::try_from(length).unwrap_or(u64::MAX))
 }
 
 /// The content of a regular file, by its SHA-256.
@@ -86,7 +86,7 @@ impl ReplicatedLog {
     }
 
     pub(super) fn new() -> Result<Self, String> {
-        let (applied, trees) = (Index::in_memory().map_err(failed)?, vec![Arc::default()]);
+        let (applied, trees) = (IndexDb::in_memory().map_err(failed)?, vec![Arc::default()]);
         Ok(Self {
             entries: Vec::new(),
             applied,
@@ -168,7 +168,7 @@ impl ReplicatedLog {
     }
 
     /// The state after all entries.
-    pub(super) fn state(&self) -> &Index {
+    pub(super) fn state(&self) -> &IndexDb {
         &self.applied
     }
 

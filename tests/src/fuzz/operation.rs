@@ -1,7 +1,7 @@
 //! What a log entry asks the namespace for: decoded or not, and applied to a small state.
 
 use pickbox_store::agreed::payload;
-use pickbox_store::index::{Applied, EntryResult, Index};
+use pickbox_store::index::{Applied, EntryResult, IndexDb};
 use pickbox_types::files::{Step, Transaction};
 use pickbox_types::level::Level;
 use pickbox_types::name::{Name, RelPath};
@@ -33,7 +33,7 @@ pub(super) fn apply(bytes: &[u8]) {
 }
 
 /// What came of each.
-fn all(index: &mut Index, said: &[(u64, &[u8])]) -> Vec<Applied> {
+fn all(index: &mut IndexDb, said: &[(u64, &[u8])]) -> Vec<Applied> {
     let mut applied = Vec::new();
     for (node, bytes) in said {
         let change = payload::decode(bytes);

@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use pickbox_store::index::{Cursor, Importer, Index, Received};
+use pickbox_store::index::{Cursor, Importer, IndexDb, Received};
 
 use super::world::{self, Tried};
 use super::{framed, parts};
@@ -47,7 +47,7 @@ fn mended(page: &[u8]) -> Vec<u8> {
 }
 
 /// A state that was taken adds up, can be given on, and can be lived with.
-fn install(index: &mut Index, importer: Importer, next: &[u8]) -> Tried {
+fn install(index: &mut IndexDb, importer: Importer, next: &[u8]) -> Tried {
     if index.import_install(importer).is_err() {
         return Tried::Nothing;
     }
@@ -65,7 +65,7 @@ fn install(index: &mut Index, importer: Importer, next: &[u8]) -> Tried {
     Tried::Something
 }
 
-fn pages_of(index: &mut Index) -> Option<Vec<Vec<u8>>> {
+fn pages_of(index: &mut IndexDb) -> Option<Vec<Vec<u8>>> {
     let snapshot = index.snapshot().ok()?;
     let (mut cursor, mut pages) = (Some(Cursor::default()), Vec::new());
     while let Some(from) = cursor {

@@ -3,10 +3,10 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_raft_core::ids::{Incarnation, Index as LogIndex, LogPosition, NodeId, Serial, Term};
+use pickbox_raft_core::ids::{Incarnation, Index, LogPosition, NodeId, Serial, Term};
 use pickbox_raft_core::log::{Content, Entry, Payload, Proposal};
 use pickbox_store::agreed::payload;
-use pickbox_store::index::{Applied, Index, recompute};
+use pickbox_store::index::{Applied, IndexDb, recompute};
 use pickbox_types::content_id::ContentId;
 use pickbox_types::digest::Digest;
 use pickbox_types::files::{Check, Expect, Step, Transaction};
@@ -27,7 +27,7 @@ thread_local! {
 
 /// An index as it was when it was made.
 struct Base {
-    index: Index,
+    index: IndexDb,
     position: LogPosition,
     digest: Digest,
 }
@@ -41,20 +41,20 @@ pub(super) enum Tried {
 }
 
 /// Gives `work` an index with nothing in it.
-pub(super) fn with_empty(work: impl FnOnce(&mut Index) -> Tried) {
+pub(super) fn with_empty(work: impl FnOnce(&mut IndexDb) -> Tried) {
     with(&EMPTY, Vec::new, work);
 }
 
 /// Gives `work` an index with a dozen things in it: directories, a symlink, old versions, a
 /// conflict and its copy, a `.git`.
-pub(super) fn with_small(work: impl FnOnce(&mut Index) -> Tried) {
+pub(super) fn with_small(work: impl FnOnce(&mut IndexDb) -> Tried) {
     with(&SMALL, entries, work);
 }
 
 fn with(
     kept: &'static std::thread::LocalKey<RefCell<Option<Base>>>,
     entries: fn() -> Vec<Entry>,
-    work: impl FnOnce(&mut Index) -> Tried,
+    work: impl FnOnce(&mut IndexDb) -> Tried,
 ) {
     kept.with_borrow_mut(|kept| {
         // Not there if the last input panicked, too.
@@ -70,7 +70,7 @@ fn with(
 }
 
 fn make(entries: &[Entry]) -> Base {
-    let made = Index::in_memory().and_then(|mut index| {
+    let made = IndexDb::in_memory().and_then(|mut index| {
         for entry in entries {
             index.apply(entry)?;
         }
@@ -91,15 +91,15 @@ fn entries() -> Vec<Entry> {
     let said = (1..=NODES).map(open).chain(story().into_iter().map(data));
     let entry = |(index, (node, serial, payload))| {
         let content = Content::Proposal(proposal(node, serial, payload));
-        Entry { index: LogIndex::new(index), term: Term::new(1), content }
+        Entry { index: Index::new(index), term: Term::new(1), content }
     };
     (1..).zip(said).map(entry).collect()
 }
 
 /// Who says what, in which order. The first entry after the openings has index 3.
 pub(super) fn story() -> Vec<(u64, u64, Vec<Op>)> {
-    let first = |ordinal| FileId { epoch: 0, index: LogIndex::new(3), ordinal };
-    let base = VersionVector::default().bumped(NodeId::new(1), LogIndex::new(3));
+    let first = |ordinal| FileId { epoch: 0, index: Index::new(3), ordinal };
+    let base = VersionVector::default().bumped(NodeId::new(1), Index::new(3));
     let create = |parent, path: &str, new| Op::Create { at: at(parent, path), new };
     let root = Parent::Id(FileId::ROOT);
     let replace = |text| {
@@ -137,9 +137,9 @@ pub(super) fn story() -> Vec<(u64, u64, Vec<Op>)> {
 }
 
 fn transact(steps: Vec<Step<Incoming>>) -> Op {
-    let expect = Expect::Version(LogIndex::new(9));
+    let expect = Expect::Version(Index::new(9));
     let checks = vec![Check { path: path("a"), expect }];
-    Op::Transact(Transaction { checks, steps, tokens: vec![LogIndex::new(1)] })
+    Op::Transact(Transaction { checks, steps, tokens: vec![Index::new(1)] })
 }
 
 /// What node `node` proposes as its `serial`th.
@@ -154,7 +154,7 @@ pub(super) fn proposal(node: u64, serial: u64, payload: Payload) -> Proposal {
 }
 
 /// Lets a node of these states say its next word. Whatever it is, it is no error of the index.
-pub(super) fn say(index: &mut Index, node: u64, bytes: &[u8]) -> Applied {
+pub(super) fn say(index: &mut IndexDb, node: u64, bytes: &[u8]) -> Applied {
     let session = index.sessions().get(NodeId::new(node)).cloned().unwrap_or_default();
     let payload = Payload::Data(bytes.to_vec());
     let incarnation = session.incarnation;
@@ -169,7 +169,7 @@ pub(super) fn say(index: &mut Index, node: u64, bytes: &[u8]) -> Applied {
 ///
 /// # Panics
 /// When it is not.
-pub(super) fn check(index: &Index) {
+pub(super) fn check(index: &IndexDb) {
     let sums = read(recompute(index));
     assert_eq!((sums.digest, sums.counts), (index.digest(), index.counts()), "it adds up");
     assert_eq!((sums.names, sums.contents), (index.counts().records(), index.counts().files));

@@ -62,12 +62,13 @@ mod tests {
     use pickbox_fs::Folder;
 
     use super::*;
-    use crate::index::Index;
+    use crate::index::IndexDb;
 
     #[test]
     fn an_exempt_object_outlasts_a_history_without_room() {
         let top = tempfile::tempdir().unwrap();
-        let (folder, mut index) = (Folder::open(top.path()).unwrap(), Index::in_memory().unwrap());
+        let (folder, mut index) =
+            (Folder::open(top.path()).unwrap(), IndexDb::in_memory().unwrap());
         index.commit().unwrap();
         let store =
             HistoryStore::open(folder.root().mkdir(&Name::new("history").unwrap(), 0o700).unwrap())

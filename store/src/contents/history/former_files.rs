@@ -273,7 +273,7 @@ mod tests {
 
     use super::*;
     use crate::contents::history::{Damage, Displaced, HistorySize, OpenEntry};
-    use crate::index::Index;
+    use crate::index::IndexDb;
 
     const OLD: &[u8] = b"old";
 
@@ -315,7 +315,7 @@ mod tests {
         }
 
         fn trim_all(&self) {
-            let mut index = Index::in_memory().unwrap();
+            let mut index = IndexDb::in_memory().unwrap();
             index.commit().unwrap();
             self.history.settle(|_| Ok::<_, ()>(false)).unwrap();
             self.history.evict(&index.reader(), HistorySize::default()).unwrap();
@@ -385,7 +385,7 @@ mod tests {
     #[test]
     fn no_removal_deletes_what_a_program_has_written() {
         let content = ContentId::of(OLD);
-        let mut index = Index::in_memory().unwrap();
+        let mut index = IndexDb::in_memory().unwrap();
         index.commit().unwrap();
         let removals: [&dyn Fn(&HistoryStore); 3] = [
             &|history| assert_eq!(history.drop_damaged(content), Ok(Damage::Write)),

@@ -1,7 +1,7 @@
 //! Finds the pending work that concerns one path: at or below it or in a directory above it, in the log or on this
 //! disk. So a rename counts at both of its ends.
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::name::RelPath;
 use pickbox_types::record::{Body, FileId};
 
@@ -58,7 +58,7 @@ impl Engine {
     }
 
     /// Whether a file waits since an entry up to `index`.
-    pub(super) fn is_awaited(&self, id: FileId, index: LogIndex) -> bool {
+    pub(super) fn is_awaited(&self, id: FileId, index: Index) -> bool {
         self.lacks_since(id).is_some_and(|since| since <= index)
     }
 
@@ -66,7 +66,7 @@ impl Engine {
     pub(super) fn awaited_files(
         &self,
         below: &RelPath,
-        index: LogIndex,
+        index: Index,
     ) -> Result<Vec<FileId>, Fatal> {
         let (unplaced, blocked) = (&self.inbound.unplaced, self.inbound.stuck.blocked());
         let outdated = self.inbound.outdated.all();

@@ -7,7 +7,7 @@
 //!
 //! [`KEPT_BYTES_MAX`]: crate::engine::clients::recent_changes::KEPT_BYTES_MAX
 
-use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft_core::ids::{Index, NodeId};
 use pickbox_types::files::{Entry, FileAnswer, FileChange, FileQuery, FileRefusal};
 use pickbox_types::name::RelPath;
 use pickbox_types::requests::{Answer, Request};
@@ -28,7 +28,7 @@ impl Engine {
     /// Remembers the changes of an entry.
     pub(in crate::engine) fn note_changes(
         &mut self,
-        index: LogIndex,
+        index: Index,
         by: NodeId,
         touched: &[Touched],
     ) {
@@ -44,7 +44,7 @@ impl Engine {
         &mut self,
         request: Request,
         below: RelPath,
-        after: LogIndex,
+        after: Index,
     ) {
         let applied = self.index.position().index;
         if after < self.clients.changes.floor {
@@ -122,8 +122,7 @@ impl Engine {
     pub(in crate::engine) fn load_changes(&mut self) -> Result<(), Fatal> {
         let applied = self.index.position().index;
         let row = self.meta(KNOWN_ROW)?;
-        let known: Option<(LogIndex, LogIndex)> =
-            row.and_then(|bytes| postcard::from_bytes(&bytes).ok());
+        let known: Option<(Index, Index)> = row.and_then(|bytes| postcard::from_bytes(&bytes).ok());
         // The index may be newer than the last checkpoint: then the changes since are unknown.
         self.clients.changes.floor = match known {
             Some((floor, upto)) if upto == applied => floor,

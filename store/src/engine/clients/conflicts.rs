@@ -1,6 +1,6 @@
 //! Lists open conflicts, and ends one as a person decides.
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::history_rows::{HistoryFilter, HistoryRow};
 use pickbox_types::name::RelPath;
 use pickbox_types::op::{Op, SeenVersion};
@@ -148,7 +148,7 @@ impl Engine {
 }
 
 /// The entry that made the current version of a file.
-fn made(record: &Record) -> LogIndex {
+fn made(record: &Record) -> Index {
     record.made()
 }
 

@@ -4,7 +4,7 @@
 //! takes it, which ends the draft. A draft that begins with a version [reads](super::version_reads) it like any client, one
 //! piece a pass. Where the file system can, it first shares the blocks of a file, and then writes only what differs.
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::files::{DRAFT_PIECE_BYTES_MAX, DraftId, FileAnswer, FileRefusal};
 use pickbox_types::name::{Name, RelPath};
@@ -24,7 +24,7 @@ impl Engine {
     pub(in crate::engine) fn begin_draft(
         &mut self,
         request: Request,
-        from: Option<(RelPath, LogIndex)>,
+        from: Option<(RelPath, Index)>,
         announced_bytes: u64,
     ) -> Result<(), Fatal> {
         let version = match from {

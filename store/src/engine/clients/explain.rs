@@ -1,6 +1,6 @@
 //! Lists all pending work with its explanations. Every report reads it from here.
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::name::RelPath;
 use pickbox_types::record::FileId;
@@ -152,7 +152,7 @@ impl Engine {
     /// The files that wait since an entry up to `index`: first those with a reason, then those that wait for their turn.
     pub(in crate::engine) fn pending_files(
         &self,
-        index: LogIndex,
+        index: Index,
     ) -> impl Iterator<Item = (FileId, Explanation)> + '_ {
         let (unplaced, stuck) = (&self.inbound.unplaced, &self.inbound.stuck);
         let is_meant =
@@ -194,7 +194,7 @@ impl Engine {
         limit: usize,
     ) -> impl Iterator<Item = (PendingItem, Explanation)> {
         let files = self
-            .pending_files(LogIndex::MAX)
+            .pending_files(Index::MAX)
             .take(limit)
             .map(|(id, why)| (PendingItem::File(id), why));
         let outgoing = outgoing.filter_map(|item| Some((item, self.explain(item)?)));

@@ -1,6 +1,6 @@
 //! One version of a file, current or past.
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::history_rows::HistoryRow;
 use pickbox_types::record::{Attributes, Body, Record};
@@ -12,7 +12,7 @@ pub(in crate::engine) struct FileVersion {
     pub(super) body: Body,
     pub(super) attributes: Attributes,
     /// The entry that made it.
-    pub(super) made: LogIndex,
+    pub(super) made: Index,
 }
 
 impl FileVersion {

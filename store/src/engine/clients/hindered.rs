@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::record::FileId;
 use pickbox_types::status::Hindered;
 
@@ -54,7 +54,7 @@ impl Engine {
             // It may wait for the name of a database, or be a directory above a database or a mount.
             let path = self.path_of_item(PendingItem::File(id))?;
             if !paths.iter().any(|hindered| hindered.overlaps(&path)) {
-                shown = shown.min(self.lacks_since(id).map_or(position, LogIndex::previous));
+                shown = shown.min(self.lacks_since(id).map_or(position, Index::previous));
             }
         }
         let databases = paths.iter().map(ToString::to_string).collect();

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::hook_status::{
     FAILURE_BYTES_MAX, HOOKS_MAX, HookState, HookStatus, REPORT_EVERY_MS, SILENT_MS,
 };
@@ -21,28 +21,28 @@ struct KnownHook {
     /// When it counts as stopped; `None` once it does.
     until_ms: Option<u64>,
     /// No later entry has changed anything at or below its path.
-    changed: LogIndex,
+    changed: Index,
 }
 
 impl KnownHook {
-    fn new(status: HookStatus, now_ms: u64, changed: LogIndex) -> Self {
+    fn new(status: HookStatus, now_ms: u64, changed: Index) -> Self {
         Self { status, until_ms: Some(now_ms + SILENT_MS), changed }
     }
 
     /// The last entry at which the hook's path is still as it was at `index`. A runner hears only of the changes of its
     /// path, so it cannot know that.
-    fn advanced(&self, index: u64, changes: &RecentChanges, applied: LogIndex) -> u64 {
+    fn advanced(&self, index: u64, changes: &RecentChanges, applied: Index) -> u64 {
         let Some(path) = &self.status.path else { return index };
         if index >= self.changed.get() {
             return index.max(applied.get());
         }
-        changes.next_change(path, LogIndex::new(index)).map_or(index, |next| next.get() - 1)
+        changes.next_change(path, Index::new(index)).map_or(index, |next| next.get() - 1)
     }
 }
 
 /// The newest entry that may have changed the path of a hook.
-fn last_change(status: &HookStatus, changes: &RecentChanges) -> LogIndex {
-    let known = status.path.as_ref().and_then(|path| changes.last_change(path, LogIndex::ZERO));
+fn last_change(status: &HookStatus, changes: &RecentChanges) -> Index {
+    let known = status.path.as_ref().and_then(|path| changes.last_change(path, Index::ZERO));
     known.unwrap_or(changes.floor)
 }
 
@@ -124,7 +124,7 @@ impl HookBoard {
     }
 
     /// Notes which hooks an entry concerns. `changes` must still have its changes.
-    pub(super) fn note_entry(&mut self, index: LogIndex, changes: &RecentChanges) {
+    pub(super) fn note_entry(&mut self, index: Index, changes: &RecentChanges) {
         for KnownHook { status, changed, .. } in self.hooks.values_mut() {
             let found = status.path.as_ref().and_then(|path| changes.last_change(path, index));
             *changed = found.unwrap_or(*changed);
@@ -160,7 +160,7 @@ impl HookBoard {
     pub(super) fn statuses(
         &self,
         changes: &RecentChanges,
-        applied: LogIndex,
+        applied: Index,
         has_link: impl Fn(&RelPath) -> bool,
     ) -> Vec<HookStatus> {
         let shown = |hook: &KnownHook| {
@@ -219,7 +219,7 @@ mod tests {
 
     fn states(board: &mut HookBoard, now_ms: u64) -> Vec<HookState> {
         board.pass_time(now_ms);
-        let statuses = board.statuses(&RecentChanges::default(), LogIndex::ZERO, |_| false);
+        let statuses = board.statuses(&RecentChanges::default(), Index::ZERO, |_| false);
         statuses.iter().map(|status| status.state).collect()
     }
 
@@ -282,12 +282,12 @@ mod tests {
             let (mut applied, mut next) = (0, None);
             for is_mine in concerns {
                 applied += 1;
-                let (index, path) = (LogIndex::new(applied), rel(if is_mine { "site/f" } else { "site2" }));
+                let (index, path) = (Index::new(applied), rel(if is_mine { "site/f" } else { "site2" }));
                 changes.push(PathChange { index, path, from: None, there: None, by: NodeId::new(1) });
                 board.note_entry(index, &changes);
                 next = next.or((is_mine && applied > done).then_some(applied));
             }
-            changes.begin_at(LogIndex::new(floor.min(applied)));
+            changes.begin_at(Index::new(floor.min(applied)));
             board.set(HookStatus { done_index: done, ..failed(done, "") }, 0, &changes);
             board.set(hook("never"), 0, &changes);
             let wanted = match next {
@@ -295,7 +295,7 @@ mod tests {
                 Some(_) if done < floor => done,
                 Some(next) => next - 1,
             };
-            let shown = board.statuses(&changes, LogIndex::new(applied), |_| false);
+            let shown = board.statuses(&changes, Index::new(applied), |_| false);
             let failure = shown[0].failure.as_ref().unwrap();
             prop_assert_eq!((shown[0].done_index, failure.index, shown[1].done_index), (wanted, wanted, 0));
         }

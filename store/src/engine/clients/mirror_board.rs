@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::hook_status::HookStatus;
 use pickbox_types::mirror_contact::{self, MirrorContact, MirrorRun, RUNS_MAX};
 use pickbox_types::mirror_status::{self, MirrorHooks, MirrorStatus};
@@ -16,12 +16,12 @@ use crate::engine::clients::recent_changes::RecentChanges;
 const SAVE_AFTER_MS: u64 = 1_000;
 
 /// The entry that admitted a mirror, and its name.
-type MirrorId = (LogIndex, String);
+type MirrorId = (Index, String);
 pub(super) type SignOffs = BTreeSet<MirrorId>;
 
 #[derive(Debug)]
 struct Heard {
-    placed: LogIndex,
+    placed: Index,
     problem: Option<String>,
     /// Whether the report before had a problem too. A mirror that has just changed to this node still reports the loss
     /// of the former one.
@@ -89,16 +89,11 @@ fn id_of(mirror: &Mirror) -> MirrorId {
 
 /// The last entry at which a directory is still as it was at `index`. A mirror hears of other entries only now and
 /// then.
-pub(super) fn advanced(
-    path: &RelPath,
-    index: u64,
-    changes: &RecentChanges,
-    applied: LogIndex,
-) -> u64 {
+pub(super) fn advanced(path: &RelPath, index: u64, changes: &RecentChanges, applied: Index) -> u64 {
     if index == 0 || index < changes.floor.get() {
         return index;
     }
-    let next = changes.next_change(path, LogIndex::new(index));
+    let next = changes.next_change(path, Index::new(index));
     next.map_or(index.max(applied.get()), |next| next.get() - 1)
 }
 
@@ -162,7 +157,7 @@ impl MirrorBoard {
     }
 
     /// Follows the list as of the entry `applied`. A former run may have known mirrors of later entries.
-    pub(super) fn keep(&mut self, set: &MirrorSet, applied: LogIndex, now_ms: u64) {
+    pub(super) fn keep(&mut self, set: &MirrorSet, applied: Index, now_ms: u64) {
         self.known.retain(|(enrolled, name), _| {
             *enrolled > applied || set.named(name).is_some_and(|it| it.enrolled == *enrolled)
         });
@@ -216,7 +211,7 @@ impl MirrorBoard {
     pub(super) fn statuses(
         &self,
         set: &MirrorSet,
-        (changes, applied): (&RecentChanges, LogIndex),
+        (changes, applied): (&RecentChanges, Index),
         (me, now_ms): (&str, u64),
     ) -> Vec<MirrorStatus> {
         // Most mirrors of a directory are at the same index.

@@ -1,6 +1,6 @@
 //! Reads from their arrival until the log has confirmed and this node has applied enough.
 
-use pickbox_raft_core::ids::{Incarnation, Index as LogIndex, ReadId};
+use pickbox_raft_core::ids::{Incarnation, Index, ReadId};
 use pickbox_types::requests::{Answer, Request};
 
 /// Reads that may wait; one more is answered `Busy`.
@@ -28,7 +28,7 @@ pub(in crate::engine) struct ReadQueue {
     /// The question that is out, and its reads.
     asked: Option<(ReadId, Vec<QueuedRead>)>,
     /// Reads that wait until this node has applied the index.
-    applying: Vec<(LogIndex, Vec<QueuedRead>)>,
+    applying: Vec<(Index, Vec<QueuedRead>)>,
     last_id: ReadId,
 }
 
@@ -67,7 +67,7 @@ impl ReadQueue {
     }
 
     /// The log confirmed these reads up to `index`.
-    pub(super) fn confirm(&mut self, index: LogIndex, reads: Vec<QueuedRead>) {
+    pub(super) fn confirm(&mut self, index: Index, reads: Vec<QueuedRead>) {
         self.applying.push((index, reads));
     }
 
@@ -84,7 +84,7 @@ impl ReadQueue {
     }
 
     /// Takes reads for one pass whose index is applied, in the order of their confirmation.
-    pub(super) fn take_ready(&mut self, applied: LogIndex) -> Vec<QueuedRead> {
+    pub(super) fn take_ready(&mut self, applied: Index) -> Vec<QueuedRead> {
         let mut ready = Vec::new();
         for (_, reads) in self.applying.iter_mut().filter(|(at, _)| *at <= applied) {
             let room = ANSWERED_PER_PASS - ready.len();
@@ -95,7 +95,7 @@ impl ReadQueue {
     }
 
     /// Whether the next pass answers some.
-    pub(super) fn has_ready(&self, applied: LogIndex) -> bool {
+    pub(super) fn has_ready(&self, applied: Index) -> bool {
         self.applying.iter().any(|(index, _)| *index <= applied)
     }
 
@@ -112,7 +112,7 @@ impl ReadQueue {
     }
 
     /// Refuses the reads that have waited too long, with the reason.
-    pub(super) fn refuse_late(&mut self, now_ms: u64, applied: LogIndex) {
+    pub(super) fn refuse_late(&mut self, now_ms: u64, applied: Index) {
         let is_late = |read: &QueuedRead| now_ms.saturating_sub(read.since_ms) >= READ_MS;
         let mut applying = std::mem::take(&mut self.applying);
         // While confirmed reads are being answered there is a majority, and the others get their turn.

@@ -7,7 +7,7 @@
 //! cannot confirm a read, it is asked once more; then the read is refused.
 
 use pickbox_raft::api::Command;
-use pickbox_raft_core::ids::{Index as LogIndex, ReadId};
+use pickbox_raft_core::ids::{Index, ReadId};
 use pickbox_types::files::FileQuery;
 use pickbox_types::past::{PastQuery, TreeQuery};
 use pickbox_types::requests::{Answer, Freshness, Query, Request};
@@ -61,7 +61,7 @@ impl Engine {
     pub(in crate::engine) fn read_at(
         &mut self,
         id: ReadId,
-        index: Option<LogIndex>,
+        index: Option<Index>,
     ) -> Result<(), Fatal> {
         let Some(reads) = self.clients.reads.take_question(id) else { return Ok(()) };
         let Some(index) = index else {

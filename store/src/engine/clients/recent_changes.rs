@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{HashMap, VecDeque};
 
-use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft_core::ids::{Index, NodeId};
 use pickbox_types::name::RelPath;
 use pickbox_types::record::{Body, FileId, Record};
 use pickbox_types::requests::{Answer, Request};
@@ -24,7 +24,7 @@ pub(in crate::engine) const WATCHES_MAX: usize = 4_096;
 /// The version that a change left at its path.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct NewVersion {
-    pub(super) version: LogIndex,
+    pub(super) version: Index,
     pub(super) body: Body,
     pub(super) mode: u16,
     pub(super) mtime: Time,
@@ -34,7 +34,7 @@ pub(super) struct NewVersion {
 /// One change. Checkpoints store it by the order of its fields.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct PathChange {
-    pub(super) index: LogIndex,
+    pub(super) index: Index,
     pub(super) path: RelPath,
     pub(super) from: Option<RelPath>,
     /// `None` after a deletion.
@@ -44,7 +44,7 @@ pub(super) struct PathChange {
 
 impl PathChange {
     /// `None` if clients would see no difference.
-    fn of(touched: &Touched, index: LogIndex, by: NodeId) -> Option<Self> {
+    fn of(touched: &Touched, index: Index, by: NodeId) -> Option<Self> {
         let Touched { path, from, since, before, after, .. } = touched;
         let path = path.clone()?;
         if before.as_ref().map(seen) == after.as_ref().map(seen) {
@@ -86,7 +86,7 @@ fn seen(record: &Record) -> impl PartialEq + use<'_> {
 pub(super) struct LongPoll {
     pub(super) below: RelPath,
     /// Entries up to this one changed nothing there.
-    pub(super) after: LogIndex,
+    pub(super) after: Index,
     pub(super) due_ms: u64,
     pub(super) request: Request,
 }
@@ -97,18 +97,18 @@ pub(in crate::engine) struct RecentChanges {
     kept: VecDeque<PathChange>,
     bytes: usize,
     /// The changes of all later entries are here.
-    pub(super) floor: LogIndex,
+    pub(super) floor: Index,
     /// The table has the changes up to this entry.
-    pub(super) saved: LogIndex,
+    pub(super) saved: Index,
     /// Waiting clients have heard of the changes up to this entry.
-    pub(super) told: LogIndex,
+    pub(super) told: Index,
     /// In the order of arrival, so the first one's time is over first.
     pub(super) waiting: VecDeque<LongPoll>,
 }
 
 impl RecentChanges {
     /// Adds the changes of an entry. [`Self::shrink`] has to follow.
-    pub(super) fn note(&mut self, index: LogIndex, by: NodeId, touched: &[Touched]) {
+    pub(super) fn note(&mut self, index: Index, by: NodeId, touched: &[Touched]) {
         let touched = in_effect(touched);
         for change in touched.iter().filter_map(|touched| PathChange::of(touched, index, by)) {
             self.push(change);
@@ -132,7 +132,7 @@ impl RecentChanges {
     }
 
     /// Forgets the changes up to this entry.
-    pub(super) fn begin_at(&mut self, index: LogIndex) {
+    pub(super) fn begin_at(&mut self, index: Index) {
         self.floor = index;
         self.shrink();
     }
@@ -141,9 +141,9 @@ impl RecentChanges {
     pub(super) fn find(
         &self,
         below: &RelPath,
-        after: LogIndex,
-        applied: LogIndex,
-    ) -> (Vec<&PathChange>, LogIndex) {
+        after: Index,
+        applied: Index,
+    ) -> (Vec<&PathChange>, Index) {
         let start = self.kept.partition_point(|change| change.index <= after);
         let mut found: Vec<&PathChange> = Vec::new();
         for change in self.kept.range(start..) {
@@ -161,13 +161,13 @@ impl RecentChanges {
     }
 
     /// The newest entry from `first` on that changed something at or below a path.
-    pub(super) fn last_change(&self, below: &RelPath, first: LogIndex) -> Option<LogIndex> {
+    pub(super) fn last_change(&self, below: &RelPath, first: Index) -> Option<Index> {
         let mut newer = self.kept.iter().rev().take_while(|change| change.index >= first);
         newer.find(|change| change.concerns(below)).map(|change| change.index)
     }
 
     /// The first entry after `after` that changed something at or below a path, if that is known.
-    pub(super) fn next_change(&self, below: &RelPath, after: LogIndex) -> Option<LogIndex> {
+    pub(super) fn next_change(&self, below: &RelPath, after: Index) -> Option<Index> {
         if after < self.floor {
             return None;
         }
@@ -188,7 +188,7 @@ impl RecentChanges {
 
     /// Takes the waiting requests if one of them may have to be answered.
     pub(super) fn take_waiting(&mut self, now_ms: u64) -> Option<VecDeque<LongPoll>> {
-        let newest = self.kept.back().map_or(LogIndex::ZERO, |change| change.index);
+        let newest = self.kept.back().map_or(Index::ZERO, |change| change.index);
         let is_due = self.due_ms().is_some_and(|due_ms| due_ms <= now_ms);
         if newest <= self.told && !is_due {
             return None;
@@ -233,7 +233,7 @@ mod tests {
     use crate::agreed::world::rel;
 
     fn gone(index: u64, path: &str) -> PathChange {
-        let (index, by) = (LogIndex::new(index), NodeId::new(1));
+        let (index, by) = (Index::new(index), NodeId::new(1));
         PathChange { index, path: rel(path), from: None, there: None, by }
     }
 
@@ -252,8 +252,8 @@ mod tests {
         let floor = changes.floor.get();
         assert!(floor > 0 && floor < entries / 10, "{floor}");
         assert_eq!(changes.kept.len(), 3 * usize::try_from(entries - floor).unwrap());
-        let last = LogIndex::new(entries);
-        let (found, upto) = changes.find(&rel("b"), LogIndex::new(entries - 2), last);
+        let last = Index::new(entries);
+        let (found, upto) = changes.find(&rel("b"), Index::new(entries - 2), last);
         assert_eq!((found.len(), upto), (2, last));
         let (found, upto) = changes.find(&rel(""), changes.floor, last);
         assert!(found.len() >= ANSWER_MAX && found.len() < ANSWER_MAX + 3, "{}", found.len());

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::files::{
     FileAnswer, FileQuery, FileRefusal, PART_BYTES, Source, Step, Transaction,
@@ -119,7 +119,7 @@ impl Engine {
     fn version_content(
         &mut self,
         path: &RelPath,
-        index: LogIndex,
+        index: Index,
     ) -> Result<Result<RestoredContent, FileRefusal>, Fatal> {
         Ok(match self.version_named(path, index)? {
             Ok(version) => {

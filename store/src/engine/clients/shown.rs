@@ -6,7 +6,7 @@
 //! the folder is not at its path. A local change on top of the current version leaves it yes.
 
 use pickbox_raft::api::Command;
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::name::RelPath;
 use pickbox_types::record::FileId;
 
@@ -25,7 +25,7 @@ const CHECKED_MAX: usize = 256;
 /// What a wait needs of this node's folder.
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct WaitGoal {
-    pub(super) index: LogIndex,
+    pub(super) index: Index,
     /// Only changes that concern this path count.
     pub(super) below: RelPath,
     /// Some of the files that it waited for at the last look; unused for the whole folder.
@@ -33,7 +33,7 @@ pub(in crate::engine) struct WaitGoal {
 }
 
 impl WaitGoal {
-    pub(in crate::engine) fn new(index: LogIndex, below: RelPath) -> Self {
+    pub(in crate::engine) fn new(index: Index, below: RelPath) -> Self {
         Self { index, below, files: Vec::new() }
     }
 
@@ -67,9 +67,9 @@ pub(in crate::engine) enum Impediment {
 #[derive(Clone, Copy, Debug)]
 pub(in crate::engine) struct FolderProgress {
     /// All entries up to this one are placed.
-    placed: LogIndex,
+    placed: Index,
     /// The first entry that needs a person's help, and its file.
-    blocked: Option<(LogIndex, FileId)>,
+    blocked: Option<(Index, FileId)>,
     /// Whether the rows can be trusted to describe the folder.
     pub(super) can_vouch: bool,
     /// Whether the node does nothing until a person helps.
@@ -77,7 +77,7 @@ pub(in crate::engine) struct FolderProgress {
 }
 
 impl FolderProgress {
-    fn of(self, index: LogIndex) -> Shown {
+    fn of(self, index: Index) -> Shown {
         match self.blocked {
             _ if self.can_vouch && self.placed >= index => Shown::Yes,
             _ if self.is_halted => Shown::Blocked(Impediment::Halt),
@@ -89,7 +89,7 @@ impl FolderProgress {
 
 impl Engine {
     /// The last entry up to which the folder shows all changes.
-    pub(in crate::engine) fn placed_index(&self) -> LogIndex {
+    pub(in crate::engine) fn placed_index(&self) -> Index {
         let position = self.index.position().index;
         let outdated = self.inbound.outdated.all().next().map(|(since, _)| since);
         let placed = match self.inbound.unplaced.since().into_iter().chain(outdated).min() {
@@ -97,10 +97,10 @@ impl Engine {
                 self.inbound.unplaced.floor
             }
             // Any file of the hold may be missing, however old it is.
-            _ if self.deletions.decisions.has_rejection() => LogIndex::new(0),
+            _ if self.deletions.decisions.has_rejection() => Index::new(0),
             // The changes of that entry are missing, those before are placed. A rejected deletion brings back a file
             // that was placed once: then this index goes down, and new waits include that file.
-            Some(since) => LogIndex::new(since.get().saturating_sub(1)),
+            Some(since) => Index::new(since.get().saturating_sub(1)),
             None => position,
         };
         placed.min(position)
@@ -143,7 +143,7 @@ impl Engine {
     ) -> Result<Shown, Fatal> {
         // A wait for no entry at all promises nothing. Clients use it to try their permissions.
         if progress.can_vouch
-            && goal.index > LogIndex::ZERO
+            && goal.index > Index::ZERO
             && let Some(point) = self.mounts_hiding(&goal.below)?.into_iter().next()
         {
             return Ok(Shown::Blocked(Impediment::Mount(point)));
@@ -184,7 +184,7 @@ impl Engine {
 
     /// The answer for the whole folder, except for what mounts hide. It serves for a path with a symlink, which could
     /// otherwise mean any file, once it is known not to lead to those mounts.
-    fn shows_beside_mounts(&self, index: LogIndex) -> Result<Shown, Fatal> {
+    fn shows_beside_mounts(&self, index: Index) -> Result<Shown, Fatal> {
         let unplaced = self.inbound.unplaced.all().take_while(|(since, _)| *since <= index);
         let outdated = self.inbound.outdated.all().take_while(|(since, _)| *since <= index);
         for (_, id) in unplaced.chain(outdated) {
@@ -202,7 +202,7 @@ impl Engine {
     }
 
     /// The entry since which the folder lacks the log's version of a file.
-    pub(in crate::engine) fn lacks_since(&self, id: FileId) -> Option<LogIndex> {
+    pub(in crate::engine) fn lacks_since(&self, id: FileId) -> Option<Index> {
         self.inbound
             .unplaced
             .since_of(id)
@@ -299,8 +299,8 @@ mod tests {
             blocked in prop::option::of(1..9_u64),
             (can_vouch, is_halted) in any::<(bool, bool)>(),
         ) {
-            let blocked = blocked.map(|later| (LogIndex::new(placed + later), FileId::ROOT));
-            let (placed, index) = (LogIndex::new(placed), LogIndex::new(index));
+            let blocked = blocked.map(|later| (Index::new(placed + later), FileId::ROOT));
+            let (placed, index) = (Index::new(placed), Index::new(index));
             let shown = FolderProgress { placed, blocked, can_vouch, is_halted }.of(index);
             prop_assert_eq!(shown == Shown::Yes, can_vouch && placed >= index);
             let needs_person = is_halted || blocked.is_some_and(|(since, _)| since <= index);

@@ -1,6 +1,6 @@
 //! Lists the versions of a path, and finds the one that an entry made.
 
-use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft_core::ids::{Index, NodeId};
 use pickbox_types::content_id::ContentId;
 use pickbox_types::files::{Entry, FileAnswer, NoVersion, PastVersion};
 use pickbox_types::history_rows::{HistoryFilter, HistoryKey, HistoryRow, Reason};
@@ -156,7 +156,7 @@ impl Engine {
     pub(in crate::engine) fn body_as_of(
         &self,
         path: &RelPath,
-        index: LogIndex,
+        index: Index,
     ) -> Result<Option<Body>, Fatal> {
         Ok(match self.exact_entry(path, index)? {
             Some(exact) => Some(exact.state.body),
@@ -166,8 +166,8 @@ impl Engine {
 
     /// The version of a path after entry `index`. If that entry made one there, it is this version, even if
     /// the same entry displaced it.
-    fn version_at(&self, path: &RelPath, index: LogIndex) -> Result<Option<FileVersion>, Fatal> {
-        let before = LogIndex::new(index.get().saturating_sub(1));
+    fn version_at(&self, path: &RelPath, index: Index) -> Result<Option<FileVersion>, Fatal> {
+        let before = Index::new(index.get().saturating_sub(1));
         let after = Some(HistoryKey { index: before, ordinal: u32::MAX });
         let ended_since = |of| self.index.history(&of, after, ROWS_AT_MAX);
         let mut rows = ended_since(HistoryFilter::Path(path))?;
@@ -196,7 +196,7 @@ impl Engine {
     }
 
     /// What the exact past has at a path, if it reaches back to that index.
-    fn exact_entry(&self, path: &RelPath, index: LogIndex) -> Result<Option<StateAt>, Fatal> {
+    fn exact_entry(&self, path: &RelPath, index: Index) -> Result<Option<StateAt>, Fatal> {
         let is_exact = self.index.past().is_some() && self.index.check_exact(index).is_ok();
         Ok(if is_exact { self.index.entry_at(path, index)? } else { None })
     }
@@ -205,7 +205,7 @@ impl Engine {
     pub(in crate::engine) fn version_named(
         &self,
         path: &RelPath,
-        index: LogIndex,
+        index: Index,
     ) -> Result<Result<FileVersion, NoVersion>, Fatal> {
         if let Some(version) = self.version_at(path, index)?
             && (version.made == index || self.is_current_since(path, index)?)
@@ -220,7 +220,7 @@ impl Engine {
 
     /// Whether clients know the version of a path by this entry though another one made its content: this
     /// entry renamed the file to the path, or wrote the same bytes again.
-    fn is_current_since(&self, path: &RelPath, index: LogIndex) -> Result<bool, Fatal> {
+    fn is_current_since(&self, path: &RelPath, index: Index) -> Result<bool, Fatal> {
         let exact = self.exact_entry(path, index)?;
         if exact.is_some_and(|exact| exact.version() == index || exact.state.changed == index) {
             return Ok(true);

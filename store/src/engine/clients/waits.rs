@@ -7,7 +7,7 @@
 //!
 //! A wait for one path asks the same of fewer files ([`super::awaited_files`]).
 
-use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft_core::ids::{Index, NodeId};
 use pickbox_types::name::RelPath;
 use pickbox_types::requests::{Answer, Query, Request, Scope};
 
@@ -22,7 +22,7 @@ impl Engine {
     pub(in crate::engine) fn wait_for(
         &mut self,
         request: Request,
-        index: LogIndex,
+        index: Index,
     ) -> Result<(), Fatal> {
         let Query::Wait { scope, below, timeout_ms, .. } = request.query.clone() else {
             return Ok(());
@@ -84,7 +84,7 @@ impl Engine {
         &mut self,
         from: NodeId,
         number: u64,
-        index: LogIndex,
+        index: Index,
         below: &RelPath,
     ) -> Result<PeerResponse, Fatal> {
         self.refresh_accounts();

@@ -7,7 +7,7 @@
 //! wrong: it stops changing its folder and proposing, until it is restarted without that state. A node that finds
 //! a difference but no majority against itself reports the difference and continues.
 
-use pickbox_raft_core::ids::{Index as LogIndex, LogPosition, NodeId};
+use pickbox_raft_core::ids::{Index, LogPosition, NodeId};
 
 use crate::engine::cluster::comparison::{Comparison, ComparisonResult, StateDigest};
 use crate::engine::fatal::Fatal;
@@ -104,7 +104,7 @@ impl Engine {
         Ok(())
     }
 
-    fn state_digest_at(&self, index: LogIndex) -> Option<StateDigest> {
+    fn state_digest_at(&self, index: Index) -> Option<StateDigest> {
         let now = self.state_digest();
         if now.position.index == index {
             return Some(now);

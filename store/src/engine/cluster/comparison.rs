@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft_core::ids::{Index as LogIndex, LogPosition, NodeId};
+use pickbox_raft_core::ids::{Index, LogPosition, NodeId};
 use pickbox_types::digest::Digest;
 use pickbox_types::level::Level;
 use serde::{Deserialize, Serialize};
@@ -63,7 +63,7 @@ fn judge(
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Comparison {
     /// Those of this node, at milestones.
-    milestones: BTreeMap<LogIndex, StateDigest>,
+    milestones: BTreeMap<Index, StateDigest>,
     /// The newest one of each other member.
     heard: BTreeMap<NodeId, StateDigest>,
     /// The last position that this node reported.
@@ -92,7 +92,7 @@ impl Comparison {
         }
     }
 
-    pub(super) fn milestone(&self, index: LogIndex) -> Option<StateDigest> {
+    pub(super) fn milestone(&self, index: Index) -> Option<StateDigest> {
         self.milestones.get(&index).copied()
     }
 
@@ -106,7 +106,7 @@ impl Comparison {
     }
 
     /// The positions of the other members' states.
-    pub(super) fn heard_indices(&self) -> Vec<LogIndex> {
+    pub(super) fn heard_indices(&self) -> Vec<Index> {
         let mut indices: Vec<_> = self.heard.values().map(|state| state.position.index).collect();
         indices.dedup();
         indices

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft_core::ids::{Index, NodeId};
 use pickbox_types::node_status::{ReplicationLatency, SPREAD_MS};
 
 use crate::placed::LocalId;
@@ -22,7 +22,7 @@ struct FollowedEdit {
     row: LocalId,
     found_ms: u64,
     /// Its entry, and the nodes that have not placed it. `None` while it is not in the log.
-    landed: Option<(LogIndex, BTreeSet<NodeId>)>,
+    landed: Option<(Index, BTreeSet<NodeId>)>,
 }
 
 /// The measured latencies, and the edit that is followed.
@@ -50,7 +50,7 @@ impl LatencyTracker {
 
     /// These rows are in the log. Returns whether the followed edit is among them; then these nodes have to
     /// place it.
-    pub(super) fn landed(&mut self, rows: &[LocalId], index: LogIndex, peers: &[NodeId]) -> bool {
+    pub(super) fn landed(&mut self, rows: &[LocalId], index: Index, peers: &[NodeId]) -> bool {
         let is_it = |followed: &&mut FollowedEdit| {
             followed.landed.is_none() && rows.contains(&followed.row)
         };
@@ -60,7 +60,7 @@ impl LatencyTracker {
     }
 
     /// The entry of the followed edit.
-    pub(super) fn landed_index(&self) -> Option<LogIndex> {
+    pub(super) fn landed_index(&self) -> Option<Index> {
         let landed = self.followed.as_ref().and_then(|followed| followed.landed.as_ref());
         landed.map(|(index, _)| *index)
     }

@@ -1,6 +1,6 @@
 //! What this node knows of the levels: the rules by which all nodes apply the log.
 
-use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft_core::ids::{Index, NodeId};
 use pickbox_types::level::Level;
 
 use crate::agreed::payload::Needed;
@@ -8,7 +8,7 @@ use crate::agreed::payload::Needed;
 /// The first entry that this version does not understand, and what it needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::engine) struct UnsupportedEntry {
-    pub(super) index: LogIndex,
+    pub(super) index: Index,
     pub(super) needed: Needed,
 }
 

@@ -30,7 +30,7 @@ mod tick;
 mod unsupported;
 mod upgrade;
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::counters::Counters;
 use pickbox_types::level::Level;
 
@@ -76,7 +76,7 @@ impl ClusterState {
 pub(super) struct Metrics {
     pub(super) counters: Counters,
     /// The last applied and the last placed entry, as reported to the log.
-    pub(super) reported: (LogIndex, LogIndex),
+    pub(super) reported: (Index, Index),
     pub(super) stalls: StallDetector,
     pub(super) latency: LatencyTracker,
 }

@@ -1,6 +1,6 @@
 //! Encoded messages between the engines of two nodes.
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::alarm::Alarm;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::hook_status::HookStatus;
@@ -35,7 +35,7 @@ pub fn reread(bytes: &[u8]) -> Option<Vec<u8>> {
 #[must_use]
 pub fn examples() -> Vec<Vec<u8>> {
     let (version, number) = (QUESTIONS_VERSION, 7);
-    let index = LogIndex::new(300);
+    let index = Index::new(300);
     let path = RelPath::new("docs/a").unwrap_or_default();
     let reasons = vec![
         Reason::NotSeen,

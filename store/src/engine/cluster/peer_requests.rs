@@ -5,7 +5,7 @@
 //! answers it, except for a person's order to all nodes, or decision about a hold or a snapshot. The longest message of the
 //! connection bounds a request, and [`pickbox_types::why`] bounds the texts of a response.
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::name::RelPath;
 use pickbox_types::node_status::NodeStatus;
@@ -26,7 +26,7 @@ pub enum PeerRequest {
     /// Whether the folder shows everything up to an entry.
     Placed {
         /// The entry.
-        index: LogIndex,
+        index: Index,
         /// Only changes that concern this path count. Nodes up to 0.2.0 ignore it, and answer for the whole folder.
         below: RelPath,
     },
@@ -68,7 +68,7 @@ pub enum PeerRequest {
         /// Its name.
         name: SnapshotName,
         /// A snapshot from this entry on is another one of that name.
-        before: LogIndex,
+        before: Index,
     },
     /// This mirror has ended a run with `--once`. There is no answer.
     MirrorSignsOff {
@@ -83,7 +83,7 @@ pub enum PeerResponse {
     /// The folder shows everything up to an entry.
     Placed {
         /// The requested entry, or a later one.
-        index: LogIndex,
+        index: Index,
     },
     /// The folder does not show the entry yet. Another response follows when that changes.
     Waits {

@@ -1,6 +1,6 @@
 //! Remembers how long the folder has been behind the log.
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 
 /// Work that waits longer than this is reported.
 pub(in crate::engine) const LATE_MS: u64 = 10_000;
@@ -13,19 +13,19 @@ pub(in crate::engine) const SAMPLE_MS: u64 = 1_000;
 #[derive(Debug, Default)]
 pub(in crate::engine) struct StallDetector {
     since_ms: u64,
-    applied: LogIndex,
+    applied: Index,
 }
 
 impl StallDetector {
     /// Samples the last applied entry, unless the folder lacks the former sample.
-    pub(super) fn sample(&mut self, applied: LogIndex, placed: LogIndex, now_ms: u64) {
+    pub(super) fn sample(&mut self, applied: Index, placed: Index, now_ms: u64) {
         if self.applied <= placed {
             *self = Self { since_ms: now_ms, applied };
         }
     }
 
     /// The sampled entry and its age in milliseconds, if the folder lacks it.
-    pub(super) fn behind(&self, placed: LogIndex, now_ms: u64) -> Option<(LogIndex, u64)> {
+    pub(super) fn behind(&self, placed: Index, now_ms: u64) -> Option<(Index, u64)> {
         (self.applied > placed).then_some((self.applied, now_ms.saturating_sub(self.since_ms)))
     }
 }

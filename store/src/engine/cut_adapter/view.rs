@@ -19,7 +19,7 @@ use crate::engine::rows::RowReader;
 use crate::engine::sightings::attributes::AttributesUnknown;
 use crate::engine::sightings::left_out::AllLeftOut;
 use crate::engine::state::Engine;
-use crate::index::Index;
+use crate::index::IndexDb;
 use crate::patches::PatchStore;
 use crate::placed::{LocalId, Seen};
 use crate::securing::Obstacle;
@@ -72,7 +72,7 @@ impl CutView for Engine {
         Self::guard_terms(self)
     }
 
-    fn index(&self) -> &Index {
+    fn index(&self) -> &IndexDb {
         &self.index
     }
 

@@ -60,7 +60,7 @@ pub(super) struct CutHolds(BTreeMap<RelPath, ServiceGuards>);
 
 impl CutHolds {
     /// The cut of a service that was weighed last has taken effect at the last entry of `index`. Only now does it count.
-    pub(super) fn committed(&mut self, directory: &RelPath, index: &crate::index::Index) {
+    pub(super) fn committed(&mut self, directory: &RelPath, index: &crate::index::IndexDb) {
         if let Some(guards) = self.0.get_mut(directory)
             && let Some((guard, weighed)) = guards.sending.take()
         {

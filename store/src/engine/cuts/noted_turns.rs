@@ -9,18 +9,18 @@ use pickbox_types::name::RelPath;
 
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::engine_tables::{drop_meta_of, meta_of, set_meta_of};
-use crate::index::Index;
+use crate::index::IndexDb;
 
 /// The row of the engine's table with the tokens of those turns.
 const ROW: &str = "cut-turns";
 
 /// The tokens of the recent turns.
-pub(in crate::engine) fn all(index: &Index) -> Result<Vec<files::Index>, Fatal> {
+pub(in crate::engine) fn all(index: &IndexDb) -> Result<Vec<files::Index>, Fatal> {
     Ok(meta_of(index, ROW)?.and_then(|it| postcard::from_bytes(&it).ok()).unwrap_or_default())
 }
 
 /// Notes a turn, and drops those that the log has forgotten.
-pub(in crate::engine) fn add(index: &Index, token: files::Index) -> Result<(), Fatal> {
+pub(in crate::engine) fn add(index: &IndexDb, token: files::Index) -> Result<(), Fatal> {
     let mut turns = all(index)?;
     let known = || index.services().all().iter().flat_map(|it| &it.turns);
     turns.retain(|noted| *noted != token && known().any(|it| it.token == *noted));
@@ -29,12 +29,12 @@ pub(in crate::engine) fn add(index: &Index, token: files::Index) -> Result<(), F
 }
 
 /// The folder is another one than in the last run.
-pub(in crate::engine) fn forget(index: &Index) -> Result<(), Fatal> {
+pub(in crate::engine) fn forget(index: &IndexDb) -> Result<(), Fatal> {
     drop_meta_of(index, ROW)
 }
 
 /// Whether the last turn has cuts, and it or a turn whose cuts it continues is noted.
-pub(super) fn is_deciding_disk(index: &Index, directory: &RelPath) -> Result<bool, Fatal> {
+pub(super) fn is_deciding_disk(index: &IndexDb, directory: &RelPath) -> Result<bool, Fatal> {
     let turns = index.services().at(directory).map_or(&[][..], |it| &it.turns);
     let (noted, node) = (all(index)?, turns.last().map(|it| &it.node));
     let mut series =

@@ -15,7 +15,7 @@ use crate::contents::{Quorum, Ticket};
 use crate::engine::fatal::Fatal;
 use crate::engine::rows::RowReader;
 use crate::engine::sightings::left_out::AllLeftOut;
-use crate::index::Index;
+use crate::index::IndexDb;
 use crate::patches::PatchStore;
 use crate::placed::{LocalId, Seen};
 use crate::securing::Obstacle;
@@ -60,7 +60,7 @@ pub(in crate::engine) trait CutView {
     fn quorum(&self) -> Quorum;
     fn guard_terms(&self) -> GuardTerms;
 
-    fn index(&self) -> &Index;
+    fn index(&self) -> &IndexDb;
     fn rows(&self) -> RowReader<'_>;
     /// The rows with a change that is on its way as a single file.
     fn unsent_rows(&self) -> Vec<LocalId>;

@@ -5,15 +5,19 @@ use pickbox_types::brake::DisplacedVersion;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::rules::Holding;
 
-use crate::index::Index;
+use crate::index::IndexDb;
 
 /// Whether the rule `hold=never` covers a path.
-pub(in crate::engine) fn is_never_held(index: &Index, path: &RelPath, is_directory: bool) -> bool {
+pub(in crate::engine) fn is_never_held(
+    index: &IndexDb,
+    path: &RelPath,
+    is_directory: bool,
+) -> bool {
     index.rules().policy(path.as_bytes(), is_directory).hold == Holding::Never
 }
 
 /// Whether a snapshot keeps a version.
-pub(in crate::engine) fn is_in_snapshot(index: &Index, version: DisplacedVersion) -> bool {
+pub(in crate::engine) fn is_in_snapshot(index: &IndexDb, version: DisplacedVersion) -> bool {
     index.snapshots().all().iter().any(|snapshot| snapshot.index >= version.made)
 }
 

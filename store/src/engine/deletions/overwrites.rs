@@ -7,7 +7,7 @@
 //! Held overwrites share the holds of deletions. Their rows carry [`Hold::Overwrite`], which survives a restart.
 
 use pickbox_fs::Space;
-use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft_core::ids::{Index, NodeId};
 use pickbox_types::brake::{Brake, BrakeRule, DisplacedVersion, HistoryRoom};
 use pickbox_types::breaker::Verdict;
 use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
@@ -500,7 +500,7 @@ impl Engine {
     fn displaced_by_entry(
         &mut self,
         touch: &Touched,
-    ) -> Result<Option<(DisplacedVersion, ContentId, LogIndex)>, Fatal> {
+    ) -> Result<Option<(DisplacedVersion, ContentId, Index)>, Fatal> {
         let Some(before) = &touch.before else { return Ok(None) };
         let row = self.row_of(touch.id)?.map_or(Ok(None), |id| self.row(id))?;
         if row.as_ref().is_some_and(is_approved) {

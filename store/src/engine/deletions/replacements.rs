@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::INLINE_BYTES_MAX;
 use pickbox_types::data_loss;
 use pickbox_types::name::RelPath;
@@ -77,7 +77,7 @@ impl Engine {
         }
         let mut replaced = Vec::new();
         for (vacancy, deleted) in places {
-            let first = deleted.iter().map(|(since, _)| *since).min().unwrap_or(LogIndex::MAX);
+            let first = deleted.iter().map(|(since, _)| *since).min().unwrap_or(Index::MAX);
             let arrived = self.arrivals_in(&vacancy, first)?;
             for (file, row) in data_loss::replacements(deleted, arrived) {
                 self.deletions.vacancies.spend(row, self.clock.now_ms);
@@ -122,11 +122,7 @@ impl Engine {
     }
 
     /// The files that came to a place at entry `first` or later, and have not made up for a deletion yet.
-    fn arrivals_in(
-        &self,
-        vacancy: &Vacancy,
-        first: LogIndex,
-    ) -> Result<Vec<(LogIndex, LocalId)>, Fatal> {
+    fn arrivals_in(&self, vacancy: &Vacancy, first: Index) -> Result<Vec<(Index, LocalId)>, Fatal> {
         let mut top = self.standing_directory(&vacancy.directory)?;
         if let (None, Some(former)) = (top, self.deletions.vacancies.former_path(vacancy)) {
             top = self.standing_directory(former)?;
@@ -134,7 +130,7 @@ impl Engine {
         let Some(top) = top else { return Ok(Vec::new()) };
         let came = match self.row(top)?.filter(|_| vacancy.is_whole) {
             Some(row) => self.arrival_of(&row)?,
-            None => LogIndex::ZERO,
+            None => Index::ZERO,
         };
         let (mut found, mut stack) = (Vec::new(), vec![(top, came)]);
         while let Some((directory, above)) = stack.pop() {
@@ -164,11 +160,11 @@ impl Engine {
     }
 
     /// The entry that gave a row its place; the highest one if the log does not have that yet.
-    fn arrival_of(&self, row: &Placed) -> Result<LogIndex, Fatal> {
-        let Some(base) = &row.base else { return Ok(LogIndex::MAX) };
+    fn arrival_of(&self, row: &Placed) -> Result<Index, Fatal> {
+        let Some(base) = &row.base else { return Ok(Index::MAX) };
         if self.place_of(row)? != base.view.place {
-            return Ok(LogIndex::MAX);
+            return Ok(Index::MAX);
         }
-        Ok(self.index.record(base.id)?.map_or(LogIndex::ZERO, |record| record.named))
+        Ok(self.index.record(base.id)?.map_or(Index::ZERO, |record| record.named))
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::breaker::WINDOW_MS;
 use pickbox_types::name::RelPath;
 use pickbox_types::record::FileId;
@@ -27,7 +27,7 @@ pub(super) struct Vacancy {
 /// When something happened: the next entry of the log, and milliseconds of this run.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Moment {
-    pub(super) index: LogIndex,
+    pub(super) index: Index,
     pub(super) at_ms: u64,
 }
 
@@ -130,12 +130,12 @@ impl Vacancies {
 
     /// The first entry at which a file that arrives in this place makes up for a deleted one. Batches that began before
     /// `from_ms` do not count.
-    pub(super) fn since(&self, file: FileId, vacancy: &Vacancy, from_ms: u64) -> LogIndex {
+    pub(super) fn since(&self, file: FileId, vacancy: &Vacancy, from_ms: u64) -> Index {
         let batch = self.batches.iter().find(|it| it.index > file.index && it.at_ms >= from_ms);
         let renamed = self.renamed.get(&vacancy.directory).map(|(_, moment)| moment);
         let left = self.deleted.get(&vacancy.directory).into_iter().chain(renamed);
         let moments = left.filter(|it| vacancy.is_whole && it.index > file.index).chain(batch);
-        moments.map(|it| it.index).min().unwrap_or(LogIndex::MAX)
+        moments.map(|it| it.index).min().unwrap_or(Index::MAX)
     }
 
     /// The directories that were deleted since a time.
@@ -165,11 +165,11 @@ mod tests {
     }
 
     fn file(index: u64) -> FileId {
-        FileId { index: LogIndex::new(index), ..FileId::ROOT }
+        FileId { index: Index::new(index), ..FileId::ROOT }
     }
 
     fn at(index: u64, at_ms: u64) -> Moment {
-        Moment { index: LogIndex::new(index), at_ms }
+        Moment { index: Index::new(index), at_ms }
     }
 
     #[test]
@@ -181,7 +181,7 @@ mod tests {
         let old = all.of(file(3), &rel("lib/~jango/db/a.py"));
         assert_eq!(old, Vacancy { directory: rel("lib/~jango"), is_whole: true });
         assert_eq!(all.former_path(&old), Some(&rel("lib/django")));
-        assert_eq!(all.since(file(3), &old, 0), LogIndex::new(8));
+        assert_eq!(all.since(file(3), &old, 0), Index::new(8));
         let later = all.of(file(12), &rel("lib/~jango/db/a.py"));
         assert_eq!(later, Vacancy { directory: rel("lib/~jango/db"), is_whole: false });
     }
@@ -192,10 +192,10 @@ mod tests {
             (Vacancies::default(), Vacancy { directory: rel("d"), is_whole: false });
         all.arrived(at(3, 0));
         all.arrived(at(5, PAUSE_MS - 1));
-        assert_eq!(all.since(file(3), &place, 0), LogIndex::MAX);
+        assert_eq!(all.since(file(3), &place, 0), Index::MAX);
         all.flushed();
         all.arrived(at(7, PAUSE_MS));
-        assert_eq!(all.since(file(3), &place, 0), LogIndex::new(7));
-        assert_eq!(all.since(file(3), &place, PAUSE_MS + 1), LogIndex::MAX);
+        assert_eq!(all.since(file(3), &place, 0), Index::new(7));
+        assert_eq!(all.since(file(3), &place, PAUSE_MS + 1), Index::MAX);
     }
 }

@@ -4,7 +4,7 @@ use pickbox_types::level::Level;
 
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::engine_tables::{meta_of, set_meta_of};
-use crate::index::Index;
+use crate::index::IndexDb;
 use crate::placed::LocalId;
 
 /// The row of the engine's table that exists once the scan is complete.
@@ -42,7 +42,7 @@ pub(in crate::engine) enum AccessListScan {
 
 impl AccessListScan {
     /// A scan that a former run did not complete begins anew.
-    pub(in crate::engine) fn load(index: &Index) -> Result<Self, Fatal> {
+    pub(in crate::engine) fn load(index: &IndexDb) -> Result<Self, Fatal> {
         Ok(match meta_of(index, DONE_ROW)?.as_deref() {
             None => Self::Due(ScanReason::FirstRead),
             Some([]) => Self::Due(ScanReason::LongLists),
@@ -51,7 +51,7 @@ impl AccessListScan {
         })
     }
 
-    pub(super) fn store_done(index: &Index) -> Result<(), Fatal> {
+    pub(super) fn store_done(index: &IndexDb) -> Result<(), Fatal> {
         let value = if index.level() >= Level::RULES { DONE_WITH_MASKS } else { DONE };
         set_meta_of(index, DONE_ROW, value)
     }

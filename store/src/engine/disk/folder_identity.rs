@@ -20,7 +20,7 @@ use crate::engine::fatal::{Fatal, FolderMismatch};
 use crate::engine::lifecycle::adoption::{self, Claim, ExistingFilesPolicy};
 use crate::engine::lifecycle::engine_tables::{meta_of, set_meta_of};
 use crate::engine::outbound::wall_clock::wall_time;
-use crate::index::Index;
+use crate::index::IndexDb;
 use crate::placed::{LocalId, Tables};
 
 /// The row of the engine's table that holds the identity of the root.
@@ -140,7 +140,7 @@ pub(in crate::engine) struct Checked {
 /// [`Fatal::FolderMismatch`] if it is another folder and the rule does not accept that; [`Fatal::MarkUnreadable`] if
 /// that is unknown; when the index fails.
 pub(in crate::engine) fn check(
-    index: &Index,
+    index: &IndexDb,
     folder: &Folder,
     state: &StateDir,
     owner: FolderOwner,
@@ -212,7 +212,7 @@ fn is_marked_now(folder: &Folder, mark: &str) -> bool {
 }
 
 /// Drops every row of the folder. Rows in quarantine stay, because the quarantine lies beside the folder.
-fn forget_placed(index: &Index) -> Result<(), Fatal> {
+fn forget_placed(index: &IndexDb) -> Result<(), Fatal> {
     let mut tables = Tables::of(index)?;
     let mut found = tables.nameless(usize::MAX)?;
     let mut stack = found.clone();

@@ -44,7 +44,7 @@ use self::space::Space;
 use self::state_dir::StateDir;
 use crate::contents::history::HistoryStore;
 use crate::engine::fatal::Fatal;
-use crate::index::Index;
+use crate::index::IndexDb;
 use crate::placed::LocalId;
 
 /// The folder, and the store's own directories.
@@ -96,7 +96,7 @@ impl DiskState {
         directories: Directories,
         (standing, mark): (Standing, Option<String>),
         owners: Owners,
-        index: &Index,
+        index: &IndexDb,
     ) -> Result<Self, Fatal> {
         let Directories { folder, state, history } = directories;
         Ok(Self {

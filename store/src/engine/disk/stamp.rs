@@ -17,7 +17,7 @@ use crate::engine::disk::state_dir::{StateDir, files_called};
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::engine_tables::meta_of;
 use crate::engine::state::Engine;
-use crate::index::Index;
+use crate::index::IndexDb;
 
 /// The row of the engine's table with the last [`StampNote`].
 const STAMP_ROW: &str = "stamp";
@@ -38,7 +38,7 @@ struct StampNote {
 }
 
 impl StampNote {
-    fn load(index: &Index) -> Result<Option<Self>, Fatal> {
+    fn load(index: &IndexDb) -> Result<Option<Self>, Fatal> {
         Ok(meta_of(index, STAMP_ROW)?.and_then(|bytes| postcard::from_bytes(&bytes).ok()))
     }
 
@@ -90,7 +90,7 @@ fn advance(dir: &Dir, at_least: u64) -> Result<StampNote, FolderError> {
 
 /// Whether the folder's file system is older than the index, and other members can bring it up to date. The only member
 /// of a cluster has lost the newer files with the disk, so its folder is what counts.
-pub(in crate::engine) fn has_gone_back(index: &Index, state: &StateDir) -> Result<bool, Fatal> {
+pub(in crate::engine) fn has_gone_back(index: &IndexDb, state: &StateDir) -> Result<bool, Fatal> {
     let Some(note) = StampNote::load(index)? else { return Ok(false) };
     let dir = state.work_dir()?;
     Ok(index.members().members.len() != 1

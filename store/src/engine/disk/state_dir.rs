@@ -19,7 +19,7 @@ use crate::contents::PIECE_BYTES;
 use crate::contents::history::HistoryStore;
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::lost::INDEX;
-use crate::index::Index;
+use crate::index::IndexDb;
 
 /// The directories that must be on the file system of the folder.
 const NEAR: [&str; 3] = ["staging", "quarantine", HISTORY];
@@ -194,18 +194,18 @@ impl StateDir {
     }
 
     /// Opens the index, or creates it.
-    pub(in crate::engine) fn index(&self) -> Result<Index, Fatal> {
+    pub(in crate::engine) fn index(&self) -> Result<IndexDb, Fatal> {
         #[cfg(any(test, feature = "simulated"))]
         if self.root.simulated().is_some() {
             let name = Name::new(INDEX).map_err(|_| FolderError::Absent(RelPath::root()))?;
-            return Ok(Index::in_file(self.root.root().open_simulated(&name)?)?);
+            return Ok(IndexDb::in_file(self.root.root().open_simulated(&name)?)?);
         }
         let path = self.path.join(INDEX);
         let name = Name::new(INDEX).map_err(|_| FolderError::Absent(RelPath::root()))?;
         if let Some(stat) = self.root.root().look(&name).known()? {
-            Index::shrink(&path, stat.size)?;
+            IndexDb::shrink(&path, stat.size)?;
         }
-        Ok(Index::open(&path)?)
+        Ok(IndexDb::open(&path)?)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use pickbox_fs::{Dir, FolderError};
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::record::Body;
@@ -34,7 +34,7 @@ impl Engine {
     /// Why a forgotten content is, or may be, on its way into the history. Clears staging meanwhile.
     pub(super) fn forget_obstacle(
         &mut self,
-        through: LogIndex,
+        through: Index,
     ) -> Result<Option<&'static str>, Fatal> {
         let unplaced = self.inbound.unplaced.all().take_while(|(since, _)| *since <= through);
         for (number, (_, file)) in unplaced.enumerate() {

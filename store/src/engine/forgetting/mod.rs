@@ -10,7 +10,7 @@ mod requests;
 use std::collections::BTreeSet;
 
 use crossbeam_channel::Receiver;
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::history_rows::HistoryKey;
 use pickbox_types::name::RelPath;
 
@@ -18,14 +18,14 @@ use pickbox_types::name::RelPath;
 #[derive(Debug, Default)]
 pub(super) struct Forgetting {
     /// All that was forgotten up to this entry is removed.
-    done: LogIndex,
+    done: Index,
     purge: Option<Purge>,
 }
 
 /// The removal of all that was forgotten up to an entry.
 #[derive(Debug)]
 struct Purge {
-    through: LogIndex,
+    through: Index,
     step: PurgeStep,
     /// Whether nothing could bring a forgotten content into the history any more when the steps began.
     is_final: bool,

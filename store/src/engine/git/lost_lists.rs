@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft_core::ids::{Index, NodeId};
 use pickbox_types::history_rows::{HistoryFilter, HistoryKey, HistoryRow};
 use pickbox_types::record::{FileId, Record};
 use pickbox_types::reftable;
 use pickbox_types::time::Time;
 
-use crate::index::{Index, IndexError};
+use crate::index::{IndexDb, IndexError};
 
 /// Rows of the history that are read in one go.
 const ROWS_MAX: usize = 4_096;
@@ -28,7 +28,7 @@ pub(in crate::engine) struct LostLists {
 struct LostList {
     author: NodeId,
     /// The entry in which it lost.
-    index: LogIndex,
+    index: Index,
     /// When git wrote it, by the clock of its author.
     mtime: Time,
     /// The last update index that it has in common with the winner.
@@ -37,7 +37,7 @@ struct LostList {
 
 impl LostLists {
     /// Reads new rows of the history. Returns whether that were all.
-    pub(super) fn catch_up(&mut self, index: &Index) -> Result<bool, IndexError> {
+    pub(super) fn catch_up(&mut self, index: &IndexDb) -> Result<bool, IndexError> {
         let rows = index.history(&HistoryFilter::Lost, self.read, ROWS_MAX)?;
         for row in &rows {
             self.read = Some(row.key);
@@ -74,7 +74,7 @@ impl LostLists {
     }
 
     /// Whether a version of a list by this node lost in this entry or a later one.
-    pub(super) fn has_lost(&self, list: FileId, node: NodeId, since: LogIndex) -> bool {
+    pub(super) fn has_lost(&self, list: FileId, node: NodeId, since: Index) -> bool {
         self.lists.get(&list).into_iter().flatten().any(|it| it.author == node && it.index >= since)
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::name::RelPath;
 use pickbox_types::record::{FileId, VersionVector};
 use pickbox_types::stat::Stat;
@@ -22,7 +22,7 @@ pub(super) struct CarriedEdit {
     /// The path at which it was made.
     pub(super) path: RelPath,
     /// The log entry that has it, while it may need a copy.
-    pub(super) made: Option<LogIndex>,
+    pub(super) made: Option<Index>,
     /// The version that was copied last.
     pub(super) copied: VersionVector,
     /// Whether more of it may come from this disk: it is not sent yet, or its program has the file open.
@@ -43,7 +43,7 @@ pub(in crate::engine) struct CarriedEdits {
     /// Renames that this disk followed, with the file system's time of that.
     followed: VecDeque<(Time, Departure)>,
     /// Renames by users of this host, with their log entries.
-    own: VecDeque<(LogIndex, Departure)>,
+    own: VecDeque<(Index, Departure)>,
     /// Displaced edits that went back into the folder, by inode and birth time, with the file that each is an edit of.
     late: VecDeque<((u64, Time), FileId)>,
     /// The edits that may need a copy now.
@@ -98,7 +98,7 @@ impl CarriedEdits {
     }
 
     /// Notes that the log has an edit that was made at `path`.
-    pub(super) fn committed(&mut self, id: FileId, path: RelPath, made: LogIndex) {
+    pub(super) fn committed(&mut self, id: FileId, path: RelPath, made: Index) {
         self.entry(id, path).made = Some(made);
         self.due.insert(id);
     }
@@ -177,7 +177,7 @@ impl CarriedEdits {
         self.is_unsaved = true;
     }
 
-    pub(super) fn moved_here(&mut self, at: LogIndex, departure: Departure) {
+    pub(super) fn moved_here(&mut self, at: Index, departure: Departure) {
         push_recent(&mut self.own, (at, departure));
         self.is_unsaved = true;
     }
@@ -188,7 +188,7 @@ impl CarriedEdits {
     }
 
     /// The renames of this host after a log entry, the newest first.
-    pub(super) fn moved_here_after(&self, entry: LogIndex) -> impl Iterator<Item = &Departure> {
+    pub(super) fn moved_here_after(&self, entry: Index) -> impl Iterator<Item = &Departure> {
         self.own.iter().rev().take_while(move |(at, _)| *at > entry).map(|(_, it)| it)
     }
 

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::record::FileId;
 
 use crate::engine::fatal::Fatal;
@@ -19,15 +19,15 @@ const REVIEWED_MAX: usize = 16;
 /// The outdated files, each with the entry since which the folder lacks its version.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Outdated {
-    since: BTreeMap<FileId, LogIndex>,
-    by_since: BTreeSet<(LogIndex, FileId)>,
+    since: BTreeMap<FileId, Index>,
+    by_since: BTreeSet<(Index, FileId)>,
     /// The last file that [`Self::next_to_review`] returned.
     reviewed: Option<FileId>,
 }
 
 impl Outdated {
     /// Adds a file. One that is outdated already keeps the earlier entry.
-    fn insert(&mut self, id: FileId, since: LogIndex) {
+    fn insert(&mut self, id: FileId, since: Index) {
         let since = self.since_of(id).map_or(since, |former| former.min(since));
         self.remove(id);
         self.since.insert(id, since);
@@ -40,12 +40,12 @@ impl Outdated {
         }
     }
 
-    pub(in crate::engine) fn since_of(&self, id: FileId) -> Option<LogIndex> {
+    pub(in crate::engine) fn since_of(&self, id: FileId) -> Option<Index> {
         self.since.get(&id).copied()
     }
 
     /// All files, the one that waits longest first.
-    pub(in crate::engine) fn all(&self) -> impl ExactSizeIterator<Item = (LogIndex, FileId)> + '_ {
+    pub(in crate::engine) fn all(&self) -> impl ExactSizeIterator<Item = (Index, FileId)> + '_ {
         self.by_since.iter().copied()
     }
 
@@ -137,7 +137,7 @@ mod tests {
             let (mut outdated, mut model) = (Outdated::default(), BTreeMap::new());
             for (ordinal, since) in steps {
                 let id = file(ordinal);
-                if let Some(since) = since.map(LogIndex::new) {
+                if let Some(since) = since.map(Index::new) {
                     outdated.insert(id, since);
                     let earliest = model.entry(id).or_insert(since);
                     *earliest = since.min(*earliest);

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use pickbox_fs::Found;
 use pickbox_raft::api::Command;
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::history_rows::{HistoryFilter, HistoryRow, Reason};
 use pickbox_types::op::Outcome;
 use pickbox_types::past::FileState;
@@ -33,7 +33,7 @@ struct Sought<'a> {
     row: Placed,
     facts: &'a DiskFacts,
     /// Its entry would come after this one.
-    after: LogIndex,
+    after: Index,
 }
 
 /// What became of an operation.

@@ -1,7 +1,7 @@
 //! Files in staging, the directory beside the folder where new versions are made, and their names there.
 
 use pickbox_fs::Dir;
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::name::Name;
 use pickbox_types::record::{FileId, Record};
@@ -78,7 +78,7 @@ pub(in crate::engine) fn file_of_staged(name: &Name) -> Option<FileId> {
 pub(super) fn parse_file_id<'a>(mut parts: impl Iterator<Item = &'a str>) -> Option<FileId> {
     Some(FileId {
         epoch: parts.next()?.parse().ok()?,
-        index: LogIndex::new(parts.next()?.parse().ok()?),
+        index: Index::new(parts.next()?.parse().ok()?),
         ordinal: parts.next()?.parse().ok()?,
     })
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use foldhash::HashMap;
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::record::FileId;
 
 use crate::engine::pending::repeats::Repeats;
@@ -14,21 +14,21 @@ use crate::engine::queue::OrderedSet;
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Unplaced {
     queue: OrderedSet<FileId>,
-    since: HashMap<FileId, LogIndex>,
-    by_since: BTreeSet<(LogIndex, FileId)>,
+    since: HashMap<FileId, Index>,
+    by_since: BTreeSet<(Index, FileId)>,
     /// Files that were queued again by their own placing.
     repeats: HashMap<FileId, Repeats>,
     /// Files that wait no longer, each with the log index since which it did, until [`Self::take_left`].
-    left: Vec<(FileId, LogIndex)>,
+    left: Vec<(FileId, Index)>,
     /// Log index given to files queued from now on.
-    now: LogIndex,
+    now: Index,
     /// The highest log index up to which everything was in the folder at some time.
-    pub(in crate::engine) floor: LogIndex,
+    pub(in crate::engine) floor: Index,
 }
 
 impl Unplaced {
     /// Sets the log index for files queued from now on.
-    pub(in crate::engine) fn begin(&mut self, index: LogIndex) {
+    pub(in crate::engine) fn begin(&mut self, index: Index) {
         self.now = index;
     }
 
@@ -49,7 +49,7 @@ impl Unplaced {
         self.waits_since(id, self.now.min(self.floor.next()));
     }
 
-    fn waits_since(&mut self, id: FileId, since: LogIndex) {
+    fn waits_since(&mut self, id: FileId, since: Index) {
         if let std::collections::hash_map::Entry::Vacant(slot) = self.since.entry(id) {
             slot.insert(since);
             self.by_since.insert((since, id));
@@ -92,7 +92,7 @@ impl Unplaced {
     }
 
     /// The files that stopped waiting or were passed over since the last call. A local change may be the reason.
-    pub(super) fn take_left(&mut self) -> Vec<(FileId, LogIndex)> {
+    pub(super) fn take_left(&mut self) -> Vec<(FileId, Index)> {
         std::mem::take(&mut self.left)
     }
 
@@ -112,7 +112,7 @@ impl Unplaced {
     /// All files that are not in the folder, whether they are in the queue or not, the one that waits longest first.
     pub(in crate::engine) fn all(
         &self,
-    ) -> impl ExactSizeIterator<Item = (LogIndex, FileId)> + DoubleEndedIterator + '_ {
+    ) -> impl ExactSizeIterator<Item = (Index, FileId)> + DoubleEndedIterator + '_ {
         self.by_since.iter().copied()
     }
 
@@ -123,12 +123,12 @@ impl Unplaced {
     }
 
     /// The log index of the file that waits longest.
-    pub(in crate::engine) fn since(&self) -> Option<LogIndex> {
+    pub(in crate::engine) fn since(&self) -> Option<Index> {
         self.by_since.first().map(|(since, _)| *since)
     }
 
     /// The log index since which a file waits.
-    pub(in crate::engine) fn since_of(&self, id: FileId) -> Option<LogIndex> {
+    pub(in crate::engine) fn since_of(&self, id: FileId) -> Option<Index> {
         self.since.get(&id).copied()
     }
 
@@ -157,7 +157,7 @@ mod tests {
     /// Trap T28: only a file that cannot be placed holds back the log index up to which everything is in the folder.
     #[test]
     fn the_longest_wait_counts_until_it_is_over() {
-        let index = LogIndex::new;
+        let index = Index::new;
         let mut unplaced = Unplaced::default();
         for number in 1..=3 {
             unplaced.begin(index(u64::from(number)));
@@ -184,9 +184,9 @@ mod tests {
 
     #[test]
     fn an_overdue_file_holds_back_every_entry_that_is_not_placed_yet() {
-        let mut unplaced = Unplaced { floor: LogIndex::new(4), ..Unplaced::default() };
-        unplaced.begin(LogIndex::new(60));
+        let mut unplaced = Unplaced { floor: Index::new(4), ..Unplaced::default() };
+        unplaced.begin(Index::new(60));
         unplaced.insert_overdue(file(1));
-        assert_eq!(unplaced.since(), Some(LogIndex::new(5)));
+        assert_eq!(unplaced.since(), Some(Index::new(5)));
     }
 }

@@ -7,7 +7,7 @@
 //! A small file that came with a state, or before there were packs, has no second copy, which a snapshot needs if the
 //! file is overwritten on all hosts. It is packed from the folder.
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::alarm::Alarm;
 use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
 use pickbox_types::history_rows::{HistoryKey, HistoryRow};
@@ -23,7 +23,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::engine_tables::set_meta_of;
 use crate::engine::ports::FolderCondition;
 use crate::engine::state::Engine;
-use crate::index::Index;
+use crate::index::IndexDb;
 
 /// The row of the engine's table that exists until the old versions are fetched, with [`Backfill::missed_after`].
 const VERSIONS_ROW: &str = "lacks_versions";
@@ -53,11 +53,11 @@ enum Pass<Key> {
 pub(super) struct Backfill {
     versions: Pass<HistoryKey>,
     /// It has seen the versions go that were displaced up to this entry; zero on a new node.
-    missed_after: LogIndex,
+    missed_after: Index,
     wanted: WantedContents,
     small_files: Pass<FileId>,
     /// The folder must show this entry before its files are read.
-    from: LogIndex,
+    from: Index,
 }
 
 impl Backfill {
@@ -71,7 +71,7 @@ impl Backfill {
 }
 
 /// Stores that this node has not seen the past of its cluster; durable with the next checkpoint.
-pub(in crate::engine) fn note(index: &Index) -> Result<(), Fatal> {
+pub(in crate::engine) fn note(index: &IndexDb) -> Result<(), Fatal> {
     set_meta_of(index, VERSIONS_ROW, &[])
 }
 
@@ -90,7 +90,7 @@ impl Engine {
     }
 
     /// This node has got the entries after this one as a whole state, or has lost its history.
-    pub(in crate::engine) fn begin_backfill(&mut self, after: LogIndex) -> Result<(), Fatal> {
+    pub(in crate::engine) fn begin_backfill(&mut self, after: Index) -> Result<(), Fatal> {
         self.search_versions_after(after)?;
         self.drop_meta(PACKED_ROW)?;
         self.load_backfill()
@@ -121,7 +121,7 @@ impl Engine {
         Ok(self.row(id)?.and_then(|row| row.base))
     }
 
-    fn search_versions_after(&mut self, after: LogIndex) -> Result<(), Fatal> {
+    fn search_versions_after(&mut self, after: Index) -> Result<(), Fatal> {
         let backfill = &mut self.keeping.backfill;
         if backfill.versions == Pass::Done || after < backfill.missed_after {
             backfill.missed_after = after;
@@ -162,7 +162,7 @@ impl Engine {
         for row in rows {
             if let Body::File { content, size: size @ 1.. } = row.body
                 && self.lacks_old(content, size)?
-                && (missed_after == LogIndex::ZERO || self.has_missed(&row)?)
+                && (missed_after == Index::ZERO || self.has_missed(&row)?)
             {
                 self.fetch_version_later(content, size);
             }
@@ -276,7 +276,7 @@ impl Engine {
     /// Until this is gone, the next host must not be replaced.
     pub(super) fn backfill_alarm(&self) -> Option<Alarm> {
         let Backfill { versions, missed_after, wanted, .. } = &self.keeping.backfill;
-        let is_new = *missed_after == LogIndex::ZERO;
+        let is_new = *missed_after == Index::ZERO;
         let is_at_work =
             is_new && matches!(versions, Pass::After(Some(_))) || wanted.due_ms().is_some();
         is_at_work.then(|| {

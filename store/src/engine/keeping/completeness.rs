@@ -4,7 +4,7 @@
 //! asks, and covers only the new rows, unless the history has removed something. The files of a service with cuts do not
 //! count: most of their versions are not meant to be kept.
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::history_rows::{HistoryKey, HistoryRow};
 use pickbox_types::history_status::Horizon;
 use pickbox_types::record::Body;
@@ -24,7 +24,7 @@ impl Engine {
         let state = &mut self.keeping.completeness;
         if state.search.is_none() {
             if std::mem::replace(&mut state.removals, removals) != removals {
-                state.checked = LogIndex::ZERO;
+                state.checked = Index::ZERO;
             }
             // The versions that later entries displace may still be in the folder.
             state.search = Some((placed, HistoryKey { index: placed, ordinal: u32::MAX }, 0));
@@ -40,7 +40,7 @@ impl Engine {
     pub(super) fn search_gap(&mut self) -> Result<(), Fatal> {
         let Some((top, before, _)) = self.keeping.completeness.search.take() else { return Ok(()) };
         let state = &self.keeping.completeness;
-        let bottom = state.checked.max(LogIndex::new(state.gap.index));
+        let bottom = state.checked.max(Index::new(state.gap.index));
         let mut rows = if top > bottom {
             self.index.history_before(Some(before), ROWS_PER_STEP)?
         } else {

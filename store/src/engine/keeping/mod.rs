@@ -14,7 +14,7 @@ mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::history_rows::HistoryKey;
 use pickbox_types::history_status::Horizon;
@@ -52,7 +52,7 @@ impl Keeping {
     }
 
     /// The damaged copies are gone on which the snapshot at this index would have relied.
-    pub(super) fn copies_verified(&mut self, snapshot: LogIndex) {
+    pub(super) fn copies_verified(&mut self, snapshot: Index) {
         self.audit.verifying.take_if(|awaited| *awaited == snapshot);
     }
 }
@@ -63,11 +63,11 @@ struct PinAudit {
     /// None between two passes.
     next: Option<AuditStep>,
     /// The newest snapshot made with `--copy` when this pass began.
-    copied: Option<LogIndex>,
+    copied: Option<Index>,
     /// The same for the last complete pass; None before the first.
-    done: Option<LogIndex>,
+    done: Option<Index>,
     /// The new snapshot for which the copies that exist already are being read. The pass waits for that.
-    verifying: Option<LogIndex>,
+    verifying: Option<Index>,
 }
 
 impl Default for PinAudit {
@@ -92,9 +92,9 @@ struct Completeness {
     /// The newest that was found.
     gap: Horizon,
     /// The versions displaced up to this entry were looked for,
-    checked: LogIndex,
+    checked: Index,
     /// when the history had counted so many removals.
     removals: u64,
     /// The search that is under way: the entry at which it began, and the last row that it saw, with its time.
-    search: Option<(LogIndex, HistoryKey, u64)>,
+    search: Option<(Index, HistoryKey, u64)>,
 }

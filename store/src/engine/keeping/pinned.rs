@@ -4,7 +4,7 @@
 //! file, or if the node never had it. Then it is fetched like any content. The copies of `snapshot create --copy` are
 //! fetched too: the content worker finds them in the folder, and shares their blocks where it can.
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::history_rows::Reason;
 use pickbox_types::record::Body;
@@ -37,7 +37,7 @@ impl Engine {
         self.search_gap()?;
         self.backfill_tick()?;
         if self.index.snapshots().all().is_empty() && self.keeping.wanted.due_ms().is_none() {
-            (self.keeping.audit.next, self.keeping.audit.done) = (None, Some(LogIndex::ZERO));
+            (self.keeping.audit.next, self.keeping.audit.done) = (None, Some(Index::ZERO));
             return self.disk.history.settle(|_| Ok(false));
         }
         if !self.disk.history.has_recent()

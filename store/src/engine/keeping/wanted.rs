@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
 use pickbox_types::history_status::SnapshotGap;
 
@@ -36,7 +36,7 @@ pub(super) struct WantedContent {
     pub(super) size: u64,
     pub(super) lack: Lack,
     /// It belongs to the snapshots with these indices.
-    pub(super) spans: Vec<Range<LogIndex>>,
+    pub(super) spans: Vec<Range<Index>>,
     /// Why the last attempts failed, and how many did so in a row.
     pub(super) failed: Option<(FetchFailure, u32)>,
 }
@@ -136,7 +136,7 @@ impl WantedContents {
     }
 
     /// Whether all that no node has of the snapshot at an index are files that were deleted here.
-    pub(super) fn has_lost_only_deleted(&self, index: LogIndex) -> bool {
+    pub(super) fn has_lost_only_deleted(&self, index: Index) -> bool {
         !self.all.values().any(|it| {
             it.lack == Lack::Missing
                 && matches!(it.failed, Some((FetchFailure::NobodyHasIt, 2..)))
@@ -145,7 +145,7 @@ impl WantedContents {
     }
 
     /// What this node lacks of the snapshot at an index.
-    pub(super) fn gap(&self, index: LogIndex, is_copied: bool) -> SnapshotGap {
+    pub(super) fn gap(&self, index: Index, is_copied: bool) -> SnapshotGap {
         let mut gap = SnapshotGap { index: index.get(), ..SnapshotGap::default() };
         for wanted in
             self.all.values().filter(|it| it.spans.iter().any(|span| span.contains(&index)))

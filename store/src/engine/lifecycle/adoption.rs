@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::name::RelPath;
 use pickbox_types::record::FileId;
 use pickbox_types::stat::Stat;
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::engine_tables::{meta_of, set_meta_of};
 use crate::engine::lifecycle::first_files;
-use crate::index::Index;
+use crate::index::IndexDb;
 use crate::placed::LocalId;
 
 /// The row of the engine's table that exists until all existing files are adopted.
@@ -61,11 +61,11 @@ struct FormerStarts {
 }
 
 impl FormerStarts {
-    fn load(index: &Index) -> Result<Option<Self>, Fatal> {
+    fn load(index: &IndexDb) -> Result<Option<Self>, Fatal> {
         Ok(meta_of(index, FORMER_STARTS_ROW)?.and_then(|bytes| postcard::from_bytes(&bytes).ok()))
     }
 
-    fn note(index: &Index, latest: Time) -> Result<(), Fatal> {
+    fn note(index: &IndexDb, latest: Time) -> Result<(), Fatal> {
         let earlier = Self::load(index)?.map(|starts| starts.latest);
         let bytes = postcard::to_allocvec(&Self { earlier, latest }).map_err(|_| Fatal::Encode)?;
         set_meta_of(index, FORMER_STARTS_ROW, &bytes)
@@ -86,7 +86,7 @@ pub(in crate::engine) struct Adoption {
 
 /// Stores that the existing files are to be adopted; durable with the next checkpoint.
 pub(in crate::engine) fn note(
-    index: &Index,
+    index: &IndexDb,
     claim: Claim,
     rule: ExistingFilesPolicy,
     since: Time,
@@ -99,7 +99,7 @@ pub(in crate::engine) fn note(
 }
 
 /// Stores the decision about an adoption that waits for one.
-pub(in crate::engine) fn decide(index: &Index, rule: ExistingFilesPolicy) -> Result<(), Fatal> {
+pub(in crate::engine) fn decide(index: &IndexDb, rule: ExistingFilesPolicy) -> Result<(), Fatal> {
     match under_way(index)? {
         Some(Adoption { note, .. })
             if note.rule == ExistingFilesPolicy::Ask && note.rule != rule =>
@@ -110,13 +110,13 @@ pub(in crate::engine) fn decide(index: &Index, rule: ExistingFilesPolicy) -> Res
     }
 }
 
-fn write_note(index: &Index, note: AdoptionNote) -> Result<(), Fatal> {
+fn write_note(index: &IndexDb, note: AdoptionNote) -> Result<(), Fatal> {
     let bytes = postcard::to_allocvec(&note).map_err(|_| Fatal::Encode)?;
     set_meta_of(index, ADOPTING_ROW, &bytes)
 }
 
 /// The adoption that this run begins or continues.
-pub(super) fn under_way(index: &Index) -> Result<Option<Adoption>, Fatal> {
+pub(super) fn under_way(index: &IndexDb) -> Result<Option<Adoption>, Fatal> {
     let bytes = meta_of(index, ADOPTING_ROW)?;
     let note = bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok());
     let earlier_start = FormerStarts::load(index)?.and_then(|starts| starts.earlier);
@@ -187,5 +187,5 @@ pub(in crate::engine) fn was_there(stat: &Stat, since: Time) -> bool {
 /// The id of a file that the log deleted under an unknown id. The log never assigns it, because the epoch counts forced
 /// recoveries, and no two rows share it.
 pub(in crate::engine) fn deleted_id(id: LocalId) -> FileId {
-    FileId { epoch: u32::MAX, index: LogIndex::new(id.get()), ordinal: u32::MAX }
+    FileId { epoch: u32::MAX, index: Index::new(id.get()), ordinal: u32::MAX }
 }

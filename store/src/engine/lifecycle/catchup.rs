@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 #[cfg(test)]
 use pickbox_raft_core::ids::LogPosition;
-use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft_core::ids::{Index, NodeId};
 
 use self::receiver::StateReceiver;
 use self::sender::{
@@ -101,7 +101,7 @@ impl StateTransfer {
 
     /// The entry after which peers that receive a state need the log. Without it the state would not connect to the log,
     /// and a cluster that writes faster than it sends would have to send another one, again and again.
-    pub(super) fn held_after(&self) -> Option<LogIndex> {
+    pub(super) fn held_after(&self) -> Option<Index> {
         let holding = self.senders.values().filter(|sender| self.holds_log_for(sender.begun_bytes));
         holding.filter_map(StateSender::position).map(|position| position.index).min()
     }

@@ -11,7 +11,7 @@
 //! placed again.
 
 use pickbox_fs::FolderError;
-use pickbox_raft_core::ids::{Index as LogIndex, LogPosition};
+use pickbox_raft_core::ids::{Index, LogPosition};
 
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::ADOPTING_ROW;
@@ -74,9 +74,9 @@ impl Engine {
     }
 
     /// The last entry up to which all files are placed.
-    fn placed_before(&self) -> LogIndex {
+    fn placed_before(&self) -> Index {
         let Some(since) = self.inbound.unplaced.since() else { return self.index.position().index };
-        let before = LogIndex::new(since.get().saturating_sub(1));
+        let before = Index::new(since.get().saturating_sub(1));
         // The files of a state that was taken over are older than their wait. Below the floor, each would need a sync.
         let is_many = self.inbound.unplaced.len() > LATE_FILES_MAX;
         if is_many { before.min(self.lifecycle.checkpoint.floor.index) } else { before }
@@ -84,7 +84,7 @@ impl Engine {
 
     /// Whether a checkpoint vouches for the files that were last changed by this entry, or is about to. If one of them
     /// is placed again, as in a repair, no check after a power outage would cover it.
-    pub(in crate::engine) fn is_below_floor(&self, changed: LogIndex) -> bool {
+    pub(in crate::engine) fn is_below_floor(&self, changed: Index) -> bool {
         let checkpoint = &self.lifecycle.checkpoint;
         changed <= checkpoint.floor.index.max(checkpoint.placed)
     }

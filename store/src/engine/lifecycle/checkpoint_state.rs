@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft_core::ids::{Index as LogIndex, LogPosition};
+use pickbox_raft_core::ids::{Index, LogPosition};
 
 use crate::placed::LocalId;
 use crate::syncer::FILES_MAX;
@@ -71,7 +71,7 @@ pub(in crate::engine) struct CheckpointState {
     /// How often many files were placed during a sync of this checkpoint.
     pub(super) rounds: u8,
     /// All entries up to here were placed when the sync began. Files of later entries are not part of it.
-    pub(super) placed: LogIndex,
+    pub(super) placed: Index,
     /// Whether the last checkpoint failed: then the next one waits for its time.
     pub(super) failed: bool,
     /// Whether all damage of a power outage was repaired when this checkpoint began.

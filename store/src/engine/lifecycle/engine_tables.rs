@@ -1,10 +1,10 @@
 //! Two tables of the index in which the engine keeps its own values.
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use redb::{ReadableTable, TableDefinition};
 
 use crate::engine::fatal::Fatal;
-use crate::index::{Index, IndexError};
+use crate::index::{IndexDb, IndexError};
 
 /// Single values, by their names.
 const META: TableDefinition<&str, &[u8]> = TableDefinition::new("engine");
@@ -13,7 +13,11 @@ const META: TableDefinition<&str, &[u8]> = TableDefinition::new("engine");
 const CHANGES: TableDefinition<u64, &[u8]> = TableDefinition::new("changes");
 
 /// Stores a value.
-pub(in crate::engine) fn set_meta_of(index: &Index, key: &str, value: &[u8]) -> Result<(), Fatal> {
+pub(in crate::engine) fn set_meta_of(
+    index: &IndexDb,
+    key: &str,
+    value: &[u8],
+) -> Result<(), Fatal> {
     let set = || -> Result<(), IndexError> {
         index.tables()?.open_table(META)?.insert(key, value)?;
         Ok(())
@@ -22,7 +26,7 @@ pub(in crate::engine) fn set_meta_of(index: &Index, key: &str, value: &[u8]) -> 
 }
 
 /// Removes a value.
-pub(in crate::engine) fn drop_meta_of(index: &Index, key: &str) -> Result<(), Fatal> {
+pub(in crate::engine) fn drop_meta_of(index: &IndexDb, key: &str) -> Result<(), Fatal> {
     let drop = || -> Result<(), IndexError> {
         index.tables()?.open_table(META)?.remove(key)?;
         Ok(())
@@ -31,7 +35,7 @@ pub(in crate::engine) fn drop_meta_of(index: &Index, key: &str) -> Result<(), Fa
 }
 
 /// Reads a value.
-pub(in crate::engine) fn meta_of(index: &Index, key: &str) -> Result<Option<Vec<u8>>, Fatal> {
+pub(in crate::engine) fn meta_of(index: &IndexDb, key: &str) -> Result<Option<Vec<u8>>, Fatal> {
     let get = || -> Result<Option<Vec<u8>>, IndexError> {
         let table = index.tables()?.open_table(META)?;
         Ok(table.get(key)?.map(|value| value.value().to_vec()))
@@ -41,9 +45,9 @@ pub(in crate::engine) fn meta_of(index: &Index, key: &str) -> Result<Option<Vec<
 
 /// Stores the changes up to entry `upto`, if there are any, and drops those up to `floor`.
 pub(in crate::engine) fn save_changes_of(
-    index: &Index,
-    floor: LogIndex,
-    upto: LogIndex,
+    index: &IndexDb,
+    floor: Index,
+    upto: Index,
     row: Option<&[u8]>,
 ) -> Result<(), IndexError> {
     let mut table = index.tables()?.open_table(CHANGES)?;
@@ -55,7 +59,7 @@ pub(in crate::engine) fn save_changes_of(
 }
 
 /// The stored changes, oldest first.
-pub(in crate::engine) fn saved_changes_of(index: &Index) -> Result<Vec<Vec<u8>>, IndexError> {
+pub(in crate::engine) fn saved_changes_of(index: &IndexDb) -> Result<Vec<Vec<u8>>, IndexError> {
     let table = index.tables()?.open_table(CHANGES)?;
     let rows = table.iter()?;
     rows.map(|row| Ok(row?.1.value().to_vec())).collect()

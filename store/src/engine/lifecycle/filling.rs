@@ -10,13 +10,13 @@ use crate::engine::lifecycle::Filling;
 use crate::engine::lifecycle::engine_tables::{meta_of, set_meta_of};
 use crate::engine::ports::FolderCondition;
 use crate::engine::state::Engine;
-use crate::index::Index;
+use crate::index::IndexDb;
 
 /// The row of the engine's table that exists until the folder is filled.
 const FILLING_ROW: &str = "filling";
 
 /// Stores that the folder must be filled; durable with the next checkpoint.
-pub(super) fn note(index: &Index) -> Result<(), Fatal> {
+pub(super) fn note(index: &IndexDb) -> Result<(), Fatal> {
     set_meta_of(index, FILLING_ROW, &[])
 }
 

@@ -7,7 +7,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::was_there;
 use crate::engine::lifecycle::engine_tables::set_meta_of;
 use crate::engine::state::Engine;
-use crate::index::Index;
+use crate::index::IndexDb;
 use crate::placed::Placed;
 
 /// The row of the engine's table with the time at which the folder was adopted. It exists until those files are sent,
@@ -15,7 +15,7 @@ use crate::placed::Placed;
 const FIRST_FILES_ROW: &str = "first_files";
 
 /// Stores that the files from before this time are first files; durable with the next checkpoint.
-pub(super) fn note(index: &Index, since: Time) -> Result<(), Fatal> {
+pub(super) fn note(index: &IndexDb, since: Time) -> Result<(), Fatal> {
     set_meta_of(index, FIRST_FILES_ROW, &postcard::to_allocvec(&since).map_err(|_| Fatal::Encode)?)
 }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use pickbox_raft::api::{Command, Release};
-use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft_core::ids::{Index, NodeId};
 
 use crate::contents::history::KEPT_FREE;
 use crate::engine::lifecycle::catchup::sender::HELD_LOG_BYTES_MAX;
@@ -20,21 +20,21 @@ const FREE_SHARE: u64 = 4;
 #[derive(Debug, Default)]
 pub(in crate::engine) struct KeptLog {
     /// The last checkpoint has all entries up to here.
-    durable: LogIndex,
+    durable: Index,
     /// The last entry that each member has reported to this run.
-    reported: BTreeMap<NodeId, LogIndex>,
+    reported: BTreeMap<NodeId, Index>,
     /// What the log was last told.
     released: Release,
 }
 
 impl KeptLog {
     /// A checkpoint has made the entries up to here durable.
-    pub(super) fn checkpointed(&mut self, through: LogIndex) {
+    pub(super) fn checkpointed(&mut self, through: Index) {
         self.durable = through;
     }
 
     /// The last entry that all these members are known to have; `None` if there are none.
-    fn common_to(&mut self, peers: &[NodeId]) -> Option<LogIndex> {
+    fn common_to(&mut self, peers: &[NodeId]) -> Option<Index> {
         self.reported.retain(|peer, _| peers.contains(peer));
         peers.iter().map(|peer| self.reported.get(peer).copied().unwrap_or_default()).min()
     }
@@ -48,7 +48,7 @@ fn room_for_log(free_bytes: u64) -> u64 {
 
 impl Engine {
     /// A member has applied the entries up to this one.
-    pub(in crate::engine) fn peer_has_applied(&mut self, peer: NodeId, index: LogIndex) {
+    pub(in crate::engine) fn peer_has_applied(&mut self, peer: NodeId, index: Index) {
         let reported = self.lifecycle.kept_log.reported.entry(peer).or_default();
         *reported = index.max(*reported);
         self.release_log();

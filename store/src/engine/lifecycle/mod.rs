@@ -37,7 +37,7 @@ mod tick;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::record::FileId;
 use pickbox_types::time::Time;
 
@@ -67,7 +67,7 @@ pub(super) enum Filling {
     /// The node has not caught up and compared its folder yet.
     Starting,
     /// The files up to this entry are on their way.
-    Until(LogIndex),
+    Until(Index),
     /// It is over, but the index does not say so yet.
     Ending,
     /// It is over.

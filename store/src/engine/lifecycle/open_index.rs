@@ -10,7 +10,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::engine_tables::{meta_of, set_meta_of};
 use crate::engine::lifecycle::lost::INDEX;
 use crate::engine::rows::journal_file::is_journal;
-use crate::index::{Index, IndexError};
+use crate::index::{IndexDb, IndexError};
 
 /// The position from which the log continues.
 #[derive(Clone, Debug)]
@@ -27,7 +27,10 @@ pub struct Position {
 const INSTALLED_ROW: &str = "installed";
 
 /// Stores that a state of this position is being installed.
-pub(in crate::engine) fn note_installed(index: &Index, position: LogPosition) -> Result<(), Fatal> {
+pub(in crate::engine) fn note_installed(
+    index: &IndexDb,
+    position: LogPosition,
+) -> Result<(), Fatal> {
     let bytes = postcard::to_allocvec(&position).map_err(|_| Fatal::Encode)?;
     set_meta_of(index, INSTALLED_ROW, &bytes)
 }
@@ -36,7 +39,7 @@ pub(in crate::engine) fn note_installed(index: &Index, position: LogPosition) ->
 ///
 /// # Errors
 /// When the index cannot be opened, or is damaged ([`Fatal::is_damaged_index`]).
-pub fn open_index(state: &StateDir) -> Result<(Index, Position), Fatal> {
+pub fn open_index(state: &StateDir) -> Result<(IndexDb, Position), Fatal> {
     let name = Name::new(INDEX).map_err(|_| FolderError::Absent(RelPath::root()))?;
     let dir = state.dir()?;
     let is_empty = dir.look(&name).known()?.is_none_or(|stat| stat.size == 0);

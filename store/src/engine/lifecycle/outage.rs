@@ -1,6 +1,6 @@
 //! A power outage that ended the last run, as stored in the index.
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::record::FileId;
 use pickbox_types::time::Time;
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) struct Outage {
     /// Files that the log changed after this entry are suspect; `None` once they are all in `left`.
-    pub(in crate::engine) since: Option<LogIndex>,
+    pub(in crate::engine) since: Option<Index>,
     /// When it was detected.
     pub(in crate::engine) time: Time,
     /// Files that were still suspect at the last checkpoint.

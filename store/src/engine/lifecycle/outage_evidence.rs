@@ -1,7 +1,7 @@
 //! Collects the facts about a suspect file for [`OutageTimes::is_edit`].
 
 use pickbox_fs::Found;
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::history_rows::HistoryFilter;
 use pickbox_types::name::DEPTH_MAX;
 use pickbox_types::past::FileState;
@@ -86,7 +86,7 @@ impl Engine {
         let mtime = seen.attributes().mtime;
         let versions = self.index.newest_history(&HistoryFilter::File(file), VERSIONS_MAX)?;
         // A later version may have the time of a user's write by chance.
-        let over = self.outage_over()?.unwrap_or(LogIndex::MAX);
+        let over = self.outage_over()?.unwrap_or(Index::MAX);
         let has_old_time = base.is_some_and(|view| view.attributes.mtime == mtime)
             || self
                 .index

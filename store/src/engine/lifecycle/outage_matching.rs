@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::history_rows::HistoryFilter;
 use pickbox_types::ignored::is_ignore_file;
 use pickbox_types::name::{DEPTH_MAX, Name};
@@ -35,9 +35,9 @@ const WITNESSES_MAX: usize = 64;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OutageSpan {
     /// The last one before them.
-    pub(super) since: LogIndex,
+    pub(super) since: Index,
     /// The last one of them.
-    pub(super) over: LogIndex,
+    pub(super) over: Index,
     pub(super) times: OutageTimes,
 }
 

@@ -1,7 +1,7 @@
 //! What a power outage leaves in quarantine: entries without their rows, and rows without their entries.
 
 use pickbox_fs::Found;
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::history_rows::HistoryFilter;
 use pickbox_types::name::Name;
 use pickbox_types::reconcile::{Base, Place, View};
@@ -88,7 +88,7 @@ impl Engine {
         }
         let seen = seen.clone().with_stat(now);
         // It may have left the folder before the last checkpoint.
-        let span = OutageSpan { since: LogIndex::ZERO, ..span };
+        let span = OutageSpan { since: Index::ZERO, ..span };
         let mut states = self.versions_in(span, &HistoryFilter::File(file))?;
         if self.index.record(file)?.is_some_and(|it| it.made() <= span.over) {
             states.extend(self.present_state(Some(file))?);

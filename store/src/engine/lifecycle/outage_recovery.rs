@@ -6,7 +6,7 @@
 //! agreed version is placed again, and the damaged file goes to the history. The power outage is stored in the index until
 //! no file is suspect, so that a kill or another power outage during the repair does no harm.
 
-use pickbox_raft_core::ids::{Incarnation, Index as LogIndex};
+use pickbox_raft_core::ids::{Incarnation, Index};
 use pickbox_types::reconcile::Base;
 use pickbox_types::record::{Body, FileId};
 use pickbox_types::stat::Kind;
@@ -96,8 +96,8 @@ impl Engine {
 
     /// Marks the files as suspect that the log changed after the last checkpoint and before the power outage. Their rows
     /// may not match the bytes on the disk.
-    pub(super) fn find_suspects(&mut self, floor: LogIndex) -> Result<(), Fatal> {
-        let over = self.outage_over()?.unwrap_or(LogIndex::MAX);
+    pub(super) fn find_suspects(&mut self, floor: Index) -> Result<(), Fatal> {
+        let over = self.outage_over()?.unwrap_or(Index::MAX);
         for id in self.tables()?.ids()? {
             let Some(base) = self.row(id)?.and_then(|row| row.base) else { continue };
             // The log may have deleted such a file. Torn, it would come back as an edit.
@@ -124,12 +124,12 @@ impl Engine {
     }
 
     /// The last entry that existed when the power outage was detected.
-    pub(super) fn outage_over(&self) -> Result<Option<LogIndex>, Fatal> {
+    pub(super) fn outage_over(&self) -> Result<Option<Index>, Fatal> {
         self.outage_entry(OUTAGE_OVER)
     }
 
     /// The last entry that no open power outage can have undone.
-    pub(super) fn outage_floor(&self) -> Result<Option<LogIndex>, Fatal> {
+    pub(super) fn outage_floor(&self) -> Result<Option<Index>, Fatal> {
         Ok(self.outage_entry(OUTAGE_FLOOR)?.or(self
             .lifecycle
             .outage
@@ -138,7 +138,7 @@ impl Engine {
     }
 
     /// An entry that was stored for the open outage. Older releases store a later outage without replacing it.
-    fn outage_entry(&self, row: &str) -> Result<Option<LogIndex>, Fatal> {
+    fn outage_entry(&self, row: &str) -> Result<Option<Index>, Fatal> {
         let stored = self.meta(row)?.and_then(|bytes| postcard::from_bytes(&bytes).ok());
         let known = stored.filter(|(_, time)| {
             self.lifecycle.outage.as_ref().is_some_and(|outage| outage.time == *time)
@@ -146,7 +146,7 @@ impl Engine {
         Ok(known.map(|(index, _)| index))
     }
 
-    fn set_outage_entry(&mut self, row: &str, index: LogIndex, time: Time) -> Result<(), Fatal> {
+    fn set_outage_entry(&mut self, row: &str, index: Index, time: Time) -> Result<(), Fatal> {
         self.set_meta(row, &postcard::to_allocvec(&(index, time)).map_err(|_| Fatal::Encode)?)
     }
 

@@ -6,7 +6,7 @@
 //! open until then.
 
 use pickbox_fs::Found;
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::name::Name;
 use pickbox_types::observation::Hint;
 
@@ -30,8 +30,7 @@ impl Engine {
         let Some(Outage { since, left, time }) = self.lifecycle.outage.clone() else {
             return Ok(());
         };
-        let (over, times) =
-            (self.outage_over()?.unwrap_or(LogIndex::MAX), self.outage_times(time)?);
+        let (over, times) = (self.outage_over()?.unwrap_or(Index::MAX), self.outage_times(time)?);
         self.lifecycle.outage_span =
             self.outage_floor()?.map(|since| OutageSpan { since, over, times });
         self.forget_undone_evictions()?;
@@ -77,7 +76,7 @@ impl Engine {
     /// The scan has ended: judges all rows that wait, each after its directory.
     pub(super) fn judge_after_outage(&mut self) -> Result<(), Fatal> {
         // What is damaged may be of any entry, so no wait passes it.
-        self.inbound.unplaced.begin(LogIndex::ZERO);
+        self.inbound.unplaced.begin(Index::ZERO);
         self.recheck_unnamed_rows()?;
         let mut rows = Vec::new();
         for id in self.pending.ids() {

@@ -4,7 +4,7 @@
 //! made a later version of the same file. Without its true base, that would be a conflict with this node's own version,
 //! and the older one would keep the name.
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::op::{Change, Op, Outcome};
 use pickbox_types::reconcile::Base;
 use pickbox_types::record::{Body, FileId};
@@ -18,7 +18,7 @@ impl Engine {
     /// Notes the files that an entry of this node has written, if no row expects that entry.
     pub(in crate::engine) fn note_own_writes(
         &mut self,
-        index: LogIndex,
+        index: Index,
         (change, outcomes): (&Change, &[Outcome]),
         touched: &[Touched],
     ) {
@@ -39,7 +39,7 @@ impl Engine {
     }
 
     /// The same for the entries after `before`, which came as a whole state.
-    pub(super) fn note_own_writes_of_state(&mut self, before: LogIndex) -> Result<(), Fatal> {
+    pub(super) fn note_own_writes_of_state(&mut self, before: Index) -> Result<(), Fatal> {
         let mut after = None;
         while self.lifecycle.outage.is_some() {
             let page = self.index.records(after, 1024)?;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use pickbox_fs::Found;
 use pickbox_raft::api::Command;
-use pickbox_raft_core::ids::{Index as LogIndex, Serial};
+use pickbox_raft_core::ids::{Index, Serial};
 use pickbox_raft_core::log::{Payload, Proposal};
 use pickbox_types::name::RelPath;
 use pickbox_types::record::FileId;
@@ -48,7 +48,7 @@ use crate::engine::scrub::Scrubs;
 use crate::engine::sightings::Sightings;
 use crate::engine::sightings::ignoring::Lost;
 use crate::engine::state::Engine;
-use crate::index::Index;
+use crate::index::IndexDb;
 use crate::placed::journal::{Replay, replay};
 use crate::placed::{LocalId, Placed};
 
@@ -57,7 +57,7 @@ impl Engine {
     ///
     /// # Errors
     /// When the index or the state directory fails, or the folder is another one.
-    pub fn open(options: EngineOptions, index: Index) -> Result<Self, Fatal> {
+    pub fn open(options: EngineOptions, index: IndexDb) -> Result<Self, Fatal> {
         let EngineOptions { cluster, me, state, .. } = &options;
         let owner = FolderOwner { cluster: *cluster, node: *me, former: was_set_aside(state)? };
         let rules =
@@ -103,14 +103,14 @@ impl Engine {
         self.forget_outages()?;
         noted_turns::forget(&self.index)?;
         self.repeat_forgetting()?;
-        self.begin_backfill(LogIndex::ZERO)?;
+        self.begin_backfill(Index::ZERO)?;
         // Once the stamp has advanced, only the index says that the folder is to be adopted.
         Ok(self.index.checkpoint()?)
     }
 
     fn new(
         options: EngineOptions,
-        index: Index,
+        index: IndexDb,
         identity: (Standing, Option<String>),
         journal: JournalFile,
     ) -> Result<Self, Fatal> {
@@ -199,7 +199,7 @@ impl Engine {
             log::warn!(
                 "event=history_lost action=\"fetching the old versions from the other hosts\""
             );
-            self.begin_backfill(LogIndex::ZERO)?;
+            self.begin_backfill(Index::ZERO)?;
         } else {
             self.load_backfill()?;
         }

@@ -3,7 +3,7 @@
 //! Under `order=strict`, deletions come last. An index that changes again while it waits moves to the end, and until it
 //! is placed this disk has the old one, which names the deleted files.
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::name::DEPTH_MAX;
 use pickbox_types::record::{Body, FileId, Record};
 use pickbox_types::stat::Kind;
@@ -172,8 +172,8 @@ impl Engine {
                 return Ok(None);
             }
             // After a start, the entry of a deletion is not known.
-            let since = self.inbound.unplaced.since_of(id).filter(|it| *it > LogIndex::ZERO);
-            (LogIndex::MAX, since.unwrap_or(LogIndex::MAX))
+            let since = self.inbound.unplaced.since_of(id).filter(|it| *it > Index::ZERO);
+            (Index::MAX, since.unwrap_or(Index::MAX))
         };
         let zone = self.zone_of_file(id)?;
         let (inbound, order) = (&self.inbound, &mut self.order);
@@ -222,9 +222,8 @@ impl Engine {
 
     /// The entry that changed a file last, or the one since which its deletion waits. `None` for files from a start or
     /// from another node's whole state: they have no order.
-    fn order_of(&self, id: FileId) -> Result<Option<LogIndex>, Fatal> {
-        let Some(since) =
-            self.inbound.unplaced.since_of(id).filter(|since| *since > LogIndex::ZERO)
+    fn order_of(&self, id: FileId) -> Result<Option<Index>, Fatal> {
+        let Some(since) = self.inbound.unplaced.since_of(id).filter(|since| *since > Index::ZERO)
         else {
             return Ok(None);
         };

@@ -32,7 +32,7 @@ mod vacated_names;
 
 use std::collections::BTreeMap;
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::name::Name;
 use pickbox_types::record::FileId;
 use pickbox_types::zones::Zone;
@@ -70,7 +70,7 @@ pub(in crate::engine) struct Order {
     /// Since when rows of the outbox wait for earlier renames.
     behind_renames: BTreeMap<LocalId, u64>,
     /// Rows that were renamed: the entry that gave each its former name, and since when that is vacant.
-    vacated: BTreeMap<LocalId, (LogIndex, u64)>,
+    vacated: BTreeMap<LocalId, (Index, u64)>,
     /// When the outdated ones of these are dropped next.
     sweep_ms: u64,
     /// When the next rename has waited long enough for a second one.
@@ -85,7 +85,7 @@ impl Order {
 
     /// How long ago it was first asked for a row that has left the name which the entry `named` gave it. The time of
     /// the row's entry into the outbox would not do: each change of the row renews that.
-    fn vacated_for_ms(&mut self, id: LocalId, named: LogIndex, now_ms: u64) -> u64 {
+    fn vacated_for_ms(&mut self, id: LocalId, named: Index, now_ms: u64) -> u64 {
         if now_ms >= self.sweep_ms {
             self.vacated.retain(|_, (_, since_ms)| now_ms < *since_ms + 2 * WAIT_MS);
             self.sweep_ms = now_ms + WAIT_MS;

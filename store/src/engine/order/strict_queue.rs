@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::record::FileId;
 use pickbox_types::zones::{Zone, ZonedQueue};
 
 /// The place of a change among those that wait: its entry, then the order of arrival.
-type QueuePlace = (LogIndex, u64);
+type QueuePlace = (Index, u64);
 
 /// The strict changes that wait.
 #[derive(Debug, Default)]
@@ -19,7 +19,7 @@ pub(super) struct StrictQueue {
 
 impl StrictQueue {
     /// Adds a change, or moves it to the turn of a later entry. Returns whether it is the first of its zone.
-    pub(super) fn enter(&mut self, id: FileId, entry: LogIndex, zone: Zone) -> bool {
+    pub(super) fn enter(&mut self, id: FileId, entry: Index, zone: Zone) -> bool {
         self.arrivals += 1;
         let kept = self.turns.get(&id).map(|(place, _)| *place).filter(|place| place.0 == entry);
         let place = kept.unwrap_or((entry, self.arrivals));
@@ -45,7 +45,7 @@ impl StrictQueue {
     }
 
     /// All changes, each with its entry.
-    pub(super) fn entries(&self) -> impl Iterator<Item = (FileId, LogIndex)> + '_ {
+    pub(super) fn entries(&self) -> impl Iterator<Item = (FileId, Index)> + '_ {
         self.waiting.all().iter().map(|((entry, _), id)| (*id, *entry))
     }
 }

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft_core::ids::{Index, NodeId};
 use pickbox_types::name::RelPath;
 
 use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse};
@@ -48,7 +48,7 @@ pub(in crate::engine) struct BulkPace {
     shared_ms: Option<u64>,
     /// The shortest time that a commit has taken.
     fastest_us: Option<u64>,
-    last_batch: Option<LogIndex>,
+    last_batch: Option<Index>,
     /// The nodes that have not answered.
     unanswered: BTreeMap<NodeId, Question>,
 }
@@ -91,11 +91,11 @@ impl BulkPace {
     /// An entry of this host with so many operations is applied. Returns whom to ask for which entry.
     fn landed(
         &mut self,
-        index: LogIndex,
+        index: Index,
         ops: usize,
         peers: &[NodeId],
         now_ms: u64,
-    ) -> Vec<(NodeId, LogIndex)> {
+    ) -> Vec<(NodeId, Index)> {
         if self.lead(now_ms).is_none() || ops < self.ops_min() / 2 {
             return Vec::new();
         }
@@ -147,7 +147,7 @@ mod tests {
     fn a_host_that_writes_alone_is_not_paced() {
         let mut pace = BulkPace::default();
         for index in 1..9 {
-            assert_eq!(pace.landed(LogIndex::new(index), 4_000, &peers(), index), []);
+            assert_eq!(pace.landed(Index::new(index), 4_000, &peers(), index), []);
         }
         assert_eq!((pace.waits(9), pace.ops_max(9)), (false, usize::MAX));
     }
@@ -155,7 +155,7 @@ mod tests {
     #[test]
     fn a_batch_waits_for_the_one_before_the_last() {
         let (mut pace, [near, far]) = (BulkPace::default(), peers());
-        let [first, second] = [1, 2].map(LogIndex::new);
+        let [first, second] = [1, 2].map(Index::new);
         pace.share(0);
         assert_eq!(pace.landed(first, 24, &peers(), 1), []);
         assert_eq!(pace.landed(second, 24, &peers(), 2), [(near, first), (far, first)]);
@@ -173,7 +173,7 @@ mod tests {
         while !pace.waits(quiet_ms) {
             let ops = pace.ops_max(quiet_ms).min(entry_ops_max);
             sent += ops;
-            pace.landed(LogIndex::new(sent.try_into().unwrap()), ops, &peers(), quiet_ms);
+            pace.landed(Index::new(sent.try_into().unwrap()), ops, &peers(), quiet_ms);
         }
         sent
     }
@@ -189,7 +189,7 @@ mod tests {
         let mut pace = BulkPace::default();
         pace.share(0);
         for index in [1, 2] {
-            pace.landed(LogIndex::new(index), 200, &peers(), 9_000);
+            pace.landed(Index::new(index), 200, &peers(), 9_000);
         }
         assert_eq!((pace.waits(9_001), pace.ops_max(9_001)), (false, 450));
         pace.share(9_001);
@@ -210,7 +210,7 @@ mod tests {
             let mut pace = BulkPace::default();
             pace.share(0);
             for (now_ms, ops) in (1..).zip(entries) {
-                prop_assert_eq!(pace.landed(LogIndex::new(now_ms), ops, &peers(), now_ms), []);
+                prop_assert_eq!(pace.landed(Index::new(now_ms), ops, &peers(), now_ms), []);
             }
         }
 
@@ -222,7 +222,7 @@ mod tests {
                 if pace.waits(now_ms) {
                     waited_ms += step_ms;
                 } else {
-                    pace.landed(LogIndex::new(now_ms), 24, &peers(), now_ms);
+                    pace.landed(Index::new(now_ms), 24, &peers(), now_ms);
                 }
             }
             prop_assert!((PATIENCE_MS..=4 * (PATIENCE_MS + step_ms)).contains(&waited_ms));

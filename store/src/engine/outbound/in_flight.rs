@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_raft_core::log::{Payload, Proposal};
 
 use crate::engine::outbound::api_write::ApiWrite;
@@ -18,7 +18,7 @@ pub(in crate::engine) struct InFlight {
     /// When it was proposed.
     pub(in crate::engine) sent_us: u64,
     /// The last entry that was applied then.
-    pub(in crate::engine) after: LogIndex,
+    pub(in crate::engine) after: Index,
 }
 
 impl InFlight {

@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 
-use pickbox_raft_core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft_core::ids::{Index, NodeId};
 use pickbox_types::content_id::ContentId;
 
 use crate::contents::EndedOffer;
@@ -31,7 +31,7 @@ pub(super) struct GcCandidate {
     pub(super) content: ContentId,
     pub(super) source: StagedBy,
     /// The last entry that may name it.
-    pub(super) after: LogIndex,
+    pub(super) after: Index,
 }
 
 /// How a content came into staging.
@@ -59,17 +59,17 @@ impl StagingGc {
 
     /// A content was fetched for a file.
     pub(in crate::engine) fn fetched(&mut self, content: ContentId) {
-        self.add(GcCandidate { content, source: StagedBy::Fetched, after: LogIndex::ZERO });
+        self.add(GcCandidate { content, source: StagedBy::Fetched, after: Index::ZERO });
     }
 
     /// A content may be on its way, but no file waits for it any more.
     pub(super) fn unwanted(&mut self, content: ContentId) {
-        self.add(GcCandidate { content, source: StagedBy::Unwanted, after: LogIndex::ZERO });
+        self.add(GcCandidate { content, source: StagedBy::Unwanted, after: Index::ZERO });
     }
 
     /// The engine wrote a content from a log entry.
     pub(in crate::engine) fn stashed(&mut self, content: ContentId) {
-        self.add(GcCandidate { content, source: StagedBy::Stashed, after: LogIndex::ZERO });
+        self.add(GcCandidate { content, source: StagedBy::Stashed, after: Index::ZERO });
     }
 
     /// The start found a content in staging.

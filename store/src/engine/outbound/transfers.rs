@@ -12,7 +12,7 @@ use pickbox_types::transfers::{Direction, TransferCounts};
 use crate::contents::message::OfferRefusal;
 use crate::contents::{AdvancingOffers, FetchFailure, Ticket, TransferProgress, TransferSubject};
 use crate::engine::outbound::crawl::Crawl;
-use crate::index::{Index, IndexError};
+use crate::index::{IndexDb, IndexError};
 use crate::placed::{LocalId, Placed};
 
 /// Bytes a second below which a transfer counts as stalled. The rate of one that has stopped sinks only slowly to zero.
@@ -182,7 +182,7 @@ pub(in crate::engine) fn large_content(body: &Body) -> Option<ContentId> {
 /// The version of which a row is an edit, if that and the one before had the same permissions. Receivers patch their
 /// spare of the latter, and may not have learnt of new permissions yet.
 pub(in crate::engine) fn basis_of(
-    index: &Index,
+    index: &IndexDb,
     row: &Placed,
 ) -> Result<Option<ContentId>, IndexError> {
     let Some((seen, base)) = row.seen.as_ref().zip(row.base.as_ref()) else { return Ok(None) };

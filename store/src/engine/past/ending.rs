@@ -4,7 +4,7 @@
 //! beside the log, and its history then disregards the snapshot. If the deletion does not follow, the snapshot counts
 //! again, and the node fetches what it has removed.
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::level::Level;
 use pickbox_types::op::{Change, Op, Outcome};
 use pickbox_types::requests::{Answer, Request};
@@ -81,7 +81,7 @@ impl Engine {
     }
 
     /// The snapshot of this name is being deleted, if it is from before an entry.
-    pub(in crate::engine) fn snapshot_ends(&mut self, name: &SnapshotName, before: LogIndex) {
+    pub(in crate::engine) fn snapshot_ends(&mut self, name: &SnapshotName, before: Index) {
         if let Some(snapshot) = self.index.snapshots().named(name).filter(|it| it.index < before)
             && self.waits_for_space()
             && !self.ending.snapshots.contains(snapshot)

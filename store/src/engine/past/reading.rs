@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::files::{FileAnswer, FileRefusal, LISTING_MAX};
 use pickbox_types::name::RelPath;
 use pickbox_types::op::Refusal;
@@ -121,7 +121,7 @@ impl Engine {
     }
 
     /// Gives the directories of a page their times.
-    fn with_directory_times(&self, mut page: TreePage, index: LogIndex) -> Result<TreePage, Fatal> {
+    fn with_directory_times(&self, mut page: TreePage, index: Index) -> Result<TreePage, Fatal> {
         for (_, entry) in page.entries.iter_mut().filter(|(_, it)| it.body == Body::Directory) {
             entry.attributes.mtime = self.index.directory_time_at(entry.id, index)?;
         }
@@ -169,7 +169,7 @@ impl Engine {
         })
     }
 
-    fn past_entry(&self, id: FileId, version: LogIndex, state: FileState) -> PastEntry {
+    fn past_entry(&self, id: FileId, version: Index, state: FileState) -> PastEntry {
         let FileState { parent, body, attributes, author, .. } = state;
         PastEntry { id, parent, body, attributes, version, author: self.author_name(author) }
     }

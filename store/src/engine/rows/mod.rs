@@ -1,7 +1,7 @@
 //! The rows of this disk. Every change goes to the index and to the journal, from which the next run recovers the rows
 //! after a kill.
 //!
-//! The rows share a transaction with the agreed tree, so the [`Index`] is an argument here.
+//! The rows share a transaction with the agreed tree, so the [`IndexDb`] is an argument here.
 
 pub(super) mod journal_file;
 mod relations;
@@ -15,7 +15,7 @@ use pickbox_types::time::Time;
 
 use self::journal_file::JournalFile;
 use crate::engine::row_view::without_owner;
-use crate::index::{Index, IndexError};
+use crate::index::{IndexDb, IndexError};
 use crate::placed::journal::{self, Note, ProposalNote};
 use crate::placed::{LocalId, Placed, Tables};
 
@@ -44,7 +44,7 @@ pub(super) struct RowChange {
 /// Reads rows.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RowReader<'a> {
-    index: &'a Index,
+    index: &'a IndexDb,
     rule: OwnerRule,
 }
 
@@ -54,12 +54,12 @@ impl Rows {
     }
 
     /// Continues behind the highest number in the index, once the former journals are replayed.
-    pub(super) fn resume(&mut self, index: &Index) -> Result<(), IndexError> {
+    pub(super) fn resume(&mut self, index: &IndexDb) -> Result<(), IndexError> {
         self.next_id = Tables::of(index)?.next_id()?;
         Ok(())
     }
 
-    pub(super) fn reader<'a>(&self, index: &'a Index) -> RowReader<'a> {
+    pub(super) fn reader<'a>(&self, index: &'a IndexDb) -> RowReader<'a> {
         RowReader { index, rule: self.rule }
     }
 
@@ -84,7 +84,7 @@ impl Rows {
     /// Writes or removes a row.
     pub(super) fn put(
         &mut self,
-        index: &Index,
+        index: &IndexDb,
         id: LocalId,
         row: Option<&Placed>,
     ) -> Result<RowChange, IndexError> {

@@ -12,7 +12,7 @@ use crate::placed::journal::replay;
 
 struct Rig {
     state: Folder,
-    index: Index,
+    index: IndexDb,
     rows: Rows,
     _home: TempDir,
 }
@@ -26,7 +26,7 @@ impl Rig {
         let home = TempDir::new().unwrap();
         let state = Folder::open(home.path()).unwrap();
         let rows = Rows::new(JournalFile::open(state.root()).unwrap().0, OwnerRule::Own);
-        Self { state, index: Index::in_memory().unwrap(), rows, _home: home }
+        Self { state, index: IndexDb::in_memory().unwrap(), rows, _home: home }
     }
 
     /// The row of a directory that is on the disk.

@@ -5,7 +5,7 @@ use pickbox_types::name::{Name, RelPath};
 use pickbox_types::record::FileId;
 
 use crate::engine::fatal::Fatal;
-use crate::index::Index;
+use crate::index::IndexDb;
 
 /// Names of the log that are read together.
 const PAGE_NAMES: usize = 64;
@@ -45,7 +45,11 @@ impl FolderWalk {
     }
 
     /// The next few names.
-    pub(super) fn step(&mut self, folder: &Folder, index: &Index) -> Result<FolderStep<'_>, Fatal> {
+    pub(super) fn step(
+        &mut self,
+        folder: &Folder,
+        index: &IndexDb,
+    ) -> Result<FolderStep<'_>, Fatal> {
         loop {
             let Some((dir, source)) = self.current.take() else {
                 let Some(path) = self.waiting.pop() else { return Ok(FolderStep::Done) };

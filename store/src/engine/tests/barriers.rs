@@ -5,7 +5,7 @@ use std::process::Command as Program;
 use std::sync::mpsc::{Receiver, TryRecvError};
 
 use pickbox_raft::api::{Command, Delivery};
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::observation::{Flushed, Hint, Observation, Place, Question, Seen, Sighting};
 use pickbox_types::requests::{Answer, Query, Scope};
 
@@ -23,7 +23,7 @@ fn flush(fleet: &mut Fleet, at: usize) -> Answers {
     fleet.ask_only(at, Query::Flush { below: rel(""), timeout_ms: TIMEOUT_MS })
 }
 
-fn wait(fleet: &mut Fleet, at: usize, index: LogIndex, scope: Scope) -> Answers {
+fn wait(fleet: &mut Fleet, at: usize, index: Index, scope: Scope) -> Answers {
     fleet.ask_only(
         at,
         Query::Wait { index: Some(index), scope, below: rel(""), timeout_ms: TIMEOUT_MS },
@@ -34,7 +34,7 @@ fn is_waiting(answers: &Answers) -> bool {
     answers.try_recv() == Err(TryRecvError::Empty)
 }
 
-fn index_of(fleet: &mut Fleet, at: usize) -> LogIndex {
+fn index_of(fleet: &mut Fleet, at: usize) -> Index {
     fleet.hosts[at].engine().index.position().index
 }
 
@@ -246,7 +246,7 @@ fn a_flush_without_a_majority_says_so() {
 fn waiters_are_bounded() {
     let mut fleet = Fleet::new(1);
     fleet.settle();
-    let far = LogIndex::new(1_000_000);
+    let far = Index::new(1_000_000);
     let flushes: Vec<Answers> = (0..FLUSHES_MAX).map(|_| flush(&mut fleet, 0)).collect();
     assert_eq!(flush(&mut fleet, 0).try_recv(), Ok(Answer::Busy));
     let waits: Vec<Answers> =
@@ -262,7 +262,7 @@ fn waiters_are_bounded() {
 }
 
 /// A fleet in which node 3 has not applied the last entry, and that entry.
-fn lagging() -> (Fleet, LogIndex) {
+fn lagging() -> (Fleet, Index) {
     let mut fleet = Fleet::new(3);
     share(&mut fleet, 0, "f", "one");
     fleet.hosts[0].write("f", "two");

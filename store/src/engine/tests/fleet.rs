@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use pickbox_fs::{Accounts, Folder, FolderError, NewFile, Properties};
 use pickbox_raft::api::{Command, Delivery, Role, RoleChange};
-use pickbox_raft_core::ids::{ClusterId, Incarnation, Index as LogIndex, NodeId, Serial, Term};
+use pickbox_raft_core::ids::{ClusterId, Incarnation, Index, NodeId, Serial, Term};
 use pickbox_raft_core::log::{Content, Entry, Payload, Proposal};
 use pickbox_raft_core::members::{Member, MemberRole, Members};
 use pickbox_types::breaker::HoldRule;
@@ -275,7 +275,7 @@ impl Fleet {
 
     /// Puts something into the log.
     pub(super) fn append(&mut self, content: Content) {
-        let index = LogIndex::new(u64::try_from(self.log.len()).unwrap() + 1);
+        let index = Index::new(u64::try_from(self.log.len()).unwrap() + 1);
         self.log.push(Entry { index, term: Term::new(1), content });
     }
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command as Program;
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::observation::{Flushed, Hint, Observation, Place, Question, Seen, Sighting};
 use pickbox_types::requests::{Answer, Query, Scope};
 
@@ -155,7 +155,7 @@ fn a_flush_names_only_the_troubles_of_its_path() {
 /// Source: the encoding of 0.2.0, whose question ends with the index.
 #[test]
 fn the_question_of_an_older_node_is_about_the_whole_folder() {
-    let question = PeerRequest::Placed { index: LogIndex::new(9), below: rel("") };
+    let question = PeerRequest::Placed { index: Index::new(9), below: rel("") };
     let wanted = PeerMessage::Ask { version: QUESTIONS_VERSION, number: 7, question };
     assert_eq!(PeerMessage::read(&[5, 1, 7, 0, 9]), Ok(wanted));
 }

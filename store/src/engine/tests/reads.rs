@@ -3,7 +3,7 @@
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
 use pickbox_raft::api::{Command, Delivery};
-use pickbox_raft_core::ids::{Index as LogIndex, ReadId};
+use pickbox_raft_core::ids::{Index, ReadId};
 use pickbox_types::content_id::ContentId;
 use pickbox_types::requests::{Answer, Freshness, Query, Request};
 
@@ -42,7 +42,7 @@ fn asked(fleet: &mut Fleet) -> Vec<ReadId> {
     commands.into_iter().filter_map(read).collect()
 }
 
-fn confirm(fleet: &mut Fleet, id: ReadId, index: Option<LogIndex>) {
+fn confirm(fleet: &mut Fleet, id: ReadId, index: Option<Index>) {
     fleet.give(1, Event::Log(Delivery::Read { id, index }));
 }
 
@@ -58,7 +58,7 @@ fn versions(answers: &Answers) -> usize {
 }
 
 /// A fleet in which host 1 has not applied the second version of `f`, and where that is.
-fn lagging() -> (Fleet, LogIndex) {
+fn lagging() -> (Fleet, Index) {
     let mut fleet = Fleet::new(3);
     share(&mut fleet, 0, "f", "one");
     fleet.hosts[0].write("f", "two");
@@ -124,7 +124,7 @@ fn what_nobody_confirms_is_asked_once_more_and_then_refused() {
         assert_eq!(ids.len(), 1);
         confirm(&mut fleet, ids[0], None);
         // Said twice, as an answer that was late: it is of no question that is out.
-        confirm(&mut fleet, ids[0], Some(LogIndex::ZERO));
+        confirm(&mut fleet, ids[0], Some(Index::ZERO));
     }
     for read in &reads {
         assert_eq!(read.try_recv(), Ok(Answer::NoQuorum));
@@ -153,7 +153,7 @@ fn reads_do_not_wait_for_ever() {
     // And the next one gets its own question.
     let next = ask(&mut fleet, Query::Log(rel("f")));
     let ids = asked(&mut fleet);
-    confirm(&mut fleet, ids[0], Some(LogIndex::ZERO));
+    confirm(&mut fleet, ids[0], Some(Index::ZERO));
     assert_eq!(versions(&next), 1);
 }
 
@@ -167,7 +167,7 @@ fn a_long_queue_of_reads_is_served_whole() {
     let ids = asked(&mut fleet);
     let behind: Vec<_> = (0..3).map(|_| put(&mut fleet, Query::Log(rel("f")))).collect();
     assert!(behind.iter().all(|read| read.try_recv() == Ok(Answer::Busy)));
-    confirm(&mut fleet, ids[0], Some(LogIndex::ZERO));
+    confirm(&mut fleet, ids[0], Some(Index::ZERO));
     let answered =
         || reads.iter().filter(|read| matches!(read.try_recv(), Ok(Answer::Versions(_)))).count();
     let mut all = answered();
@@ -191,7 +191,7 @@ fn a_confirmation_of_a_former_run_is_worth_nothing() {
     let read = ask(&mut fleet, Query::Log(rel("f")));
     let new = asked(&mut fleet);
     assert_ne!(old, new);
-    confirm(&mut fleet, old[0], Some(LogIndex::ZERO));
+    confirm(&mut fleet, old[0], Some(Index::ZERO));
     assert!(is_waiting(&read));
     while fleet.deliver(1) {}
     confirm(&mut fleet, new[0], Some(index));

@@ -4,7 +4,7 @@
 //! and placing does the rest with all its care for open files and databases.
 
 use pickbox_fs::Found;
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::name::{DEPTH_MAX, RelPath};
 use pickbox_types::reconcile::{Base, Decision, Part};
 use pickbox_types::record::{Body, FileId};
@@ -22,7 +22,7 @@ use crate::sqlite::placing::recover;
 
 /// An id that the log never gives. A file with such a base counts as deleted there.
 fn never_logged(row: LocalId) -> FileId {
-    FileId { epoch: u32::MAX, index: LogIndex::new(row.get()), ordinal: 0 }
+    FileId { epoch: u32::MAX, index: Index::new(row.get()), ordinal: 0 }
 }
 
 impl Engine {

@@ -235,7 +235,7 @@ fn the_same_content_twice_leaves_one_synced_copy() {
 /// An empty index, by which all objects may be judged.
 fn settled(history: &HistoryStore) -> crate::index::Reader {
     history.settle(|_| Ok::<_, ()>(false)).unwrap();
-    crate::index::Index::in_memory().unwrap().reader()
+    crate::index::IndexDb::in_memory().unwrap().reader()
 }
 
 #[test]

@@ -34,7 +34,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::rows::journal_file::JournalFile;
 use crate::engine::rows::{RowReader, Rows};
 use crate::engine::sightings::left_out::AllLeftOut;
-use crate::index::Index;
+use crate::index::IndexDb;
 use crate::patches::PatchStore;
 use crate::placed::{LocalId, Placed, Seen};
 use crate::securing::Obstacle;
@@ -282,7 +282,7 @@ impl CutView for Host {
         }
     }
 
-    fn index(&self) -> &Index {
+    fn index(&self) -> &IndexDb {
         &self.world.index
     }
 

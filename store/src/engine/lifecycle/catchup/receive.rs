@@ -1,7 +1,7 @@
 //! Receives the state from another node and installs it.
 
 use pickbox_raft::api::Command;
-use pickbox_raft_core::ids::{Index as LogIndex, LogPosition, NodeId};
+use pickbox_raft_core::ids::{Index, LogPosition, NodeId};
 
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::catchup::receiver::StateReceiver;
@@ -128,7 +128,7 @@ impl Engine {
     }
 
     /// Takes up a state that has replaced the one of entry `before`.
-    fn installed(&mut self, before: LogIndex) -> Result<(), Fatal> {
+    fn installed(&mut self, before: Index) -> Result<(), Fatal> {
         let had_rules = !self.sightings.ignoring.is_empty();
         self.find_rules()?;
         self.rules_changed()?;
@@ -140,7 +140,7 @@ impl Engine {
         self.mirrors_changed();
         let (at, members) = (self.index.position(), self.index.members().clone());
         // Files of the new state may be as old as the last one that was placed.
-        self.inbound.unplaced.begin(LogIndex::ZERO);
+        self.inbound.unplaced.begin(Index::ZERO);
         // Files that wait for something may not need it any more.
         let stuck: Vec<_> = self.inbound.stuck.iter().map(|(id, _)| id).collect();
         for id in stuck {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::ignored::{Ignored, RuleRef, Rules, is_ignore_file};
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::stat::{Kind, Stat};
@@ -51,7 +51,7 @@ pub(super) struct Pin {
     line: u32,
     pattern: String,
     /// The last log entry that was applied then. A start applies entries again, and these do not release it.
-    since: LogIndex,
+    since: Index,
     /// Since when the file or its directory has not been found.
     #[serde(skip)]
     pub(super) absent_since_ms: Option<u64>,
@@ -65,11 +65,11 @@ pub(super) struct RuleEdit {
     /// Its rules before and after, for paths relative to that directory.
     old: Ignored,
     new: Ignored,
-    at: LogIndex,
+    at: Index,
 }
 
 impl RuleEdit {
-    pub(super) fn new(directory: RelPath, [old, new]: [Arc<Rules>; 2], at: LogIndex) -> Self {
+    pub(super) fn new(directory: RelPath, [old, new]: [Arc<Rules>; 2], at: Index) -> Self {
         let alone = |rules| Ignored::new([(RelPath::root(), rules)].into());
         Self { directory, old: alone(old), new: alone(new), at }
     }
@@ -84,7 +84,7 @@ impl RuleEdit {
 }
 
 impl Pin {
-    pub(super) fn new(origin: RelPath, is_directory: bool, rule: RuleRef, since: LogIndex) -> Self {
+    pub(super) fn new(origin: RelPath, is_directory: bool, rule: RuleRef, since: Index) -> Self {
         let RuleRef { file, line, pattern } = rule;
         Self { origin, is_directory, file, line, pattern, since, absent_since_ms: None }
     }
@@ -98,7 +98,7 @@ impl Pin {
     }
 
     /// Whether it existed when this entry was applied, so that the rules as of that entry are not outdated for it.
-    pub(super) fn is_as_old_as(&self, entry: LogIndex) -> bool {
+    pub(super) fn is_as_old_as(&self, entry: Index) -> bool {
         self.since <= entry
     }
 
@@ -145,7 +145,7 @@ pub(super) struct PinnedPaths {
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Pins {
     /// The last log entry that took rules away without an edit.
-    swept: LogIndex,
+    swept: Index,
     names: BTreeMap<DirectoryKey, BTreeMap<Name, Pin>>,
     /// The oldest come first.
     homes: Vec<Home>,
@@ -231,7 +231,7 @@ impl Pins {
     }
 
     /// Notes that an entry took rules away without an edit; false if a former run has applied that entry.
-    pub(super) fn sweep(&mut self, at: LogIndex) -> bool {
+    pub(super) fn sweep(&mut self, at: Index) -> bool {
         let is_new = at > self.swept;
         if is_new {
             (self.swept, self.is_unsaved) = (at, true);
@@ -277,12 +277,12 @@ mod tests {
 
     fn pin(origin: &str, file: &str) -> Pin {
         let rule = RuleRef { file: rel(file), line: 1, pattern: String::new() };
-        Pin::new(rel(origin), false, rule, LogIndex::new(5))
+        Pin::new(rel(origin), false, rule, Index::new(5))
     }
 
     fn edit(directory: &str, texts: [&str; 2], at: u64) -> RuleEdit {
         let rules = texts.map(|text| Arc::new(Rules::parse(text.as_bytes())));
-        RuleEdit::new(rel(directory), rules, LogIndex::new(at))
+        RuleEdit::new(rel(directory), rules, Index::new(at))
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use pickbox_raft_core::ids::Index as LogIndex;
+use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
 use pickbox_types::ignored::{BadLine, IGNORE_BYTES_MAX, Rules, is_ignore_file};
 use pickbox_types::name::RelPath;
@@ -239,7 +239,7 @@ impl Engine {
     /// Prepares the review of the files that were passed over below unknown rules. They may be as old as any, and in a
     /// folder that is being adopted they must be judged like the rest.
     pub(super) fn unknown_rules_end(&mut self) {
-        self.inbound.unplaced.begin(LogIndex::ZERO);
+        self.inbound.unplaced.begin(Index::ZERO);
         if self.lifecycle.adoption.is_some() {
             self.sightings.ignoring.walk = Walk::Asked;
             self.ask_watch(WatchRequest::Rescan(RelPath::root()));
