@@ -6,7 +6,7 @@ use pickbox_types::content_id::ContentId;
 use pickbox_types::name::Name;
 
 use super::format::{Header, PatchReader, PatchWriter};
-use super::store::Hold;
+use super::store::OpenVersion;
 use super::tree::{BlockNumber, Leaf, blocks_in, offset_of};
 use super::{PATCHED_BYTES_MAX, PatchError, PatchStore, Tree};
 use crate::contents::live_file::slice_of;
@@ -41,7 +41,7 @@ pub(super) fn require_room(dir: &Dir, bytes: u64) -> Result<(), PatchError> {
 /// The blocks of a file that differ from a version, which lie one after the other in another file.
 #[derive(Debug)]
 pub(crate) struct ChangedBlocks {
-    pub(crate) former: Hold,
+    pub(crate) former: OpenVersion,
     /// The size of the file.
     pub(crate) size: u64,
     pub(crate) numbers: Vec<BlockNumber>,
@@ -58,7 +58,7 @@ impl PatchStore {
     ///
     /// # Errors
     /// `Changed` if the file is shorter, or when the disk refuses.
-    pub fn import(&self, file: &File, size: u64) -> Result<Hold, PatchError> {
+    pub fn import(&self, file: &File, size: u64) -> Result<OpenVersion, PatchError> {
         if size > PATCHED_BYTES_MAX {
             return Err(PatchError::Changed);
         }
@@ -85,7 +85,7 @@ impl PatchStore {
         ChangedBlocks { former, size, numbers }: &ChangedBlocks,
         blocks: &File,
         (dir, name): (&Dir, &Name),
-    ) -> Result<Hold, PatchError> {
+    ) -> Result<OpenVersion, PatchError> {
         let (target, mut tree) = (dir.open_ours(name)?, Tree::clone(&*self.tree(former.version)?));
         let mut writer = PatchWriter::new(&target);
         tree.resize(*size);
@@ -107,15 +107,15 @@ impl PatchStore {
         &self,
         (dir, name): (&Dir, &Name),
         version: ContentId,
-    ) -> Result<Hold, PatchError> {
-        if let Some(hold) = self.renew(version) {
-            return Ok(hold);
+    ) -> Result<OpenVersion, PatchError> {
+        if let Some(opened) = self.renew(version) {
+            return Ok(opened);
         }
         let file = dir.open_read(name)?;
         let mut reader = PatchReader::open(&file)?;
         let header = reader.header;
         let former =
-            header.former.map(|it| self.hold(it).ok_or(PatchError::Lacking)).transpose()?;
+            header.former.map(|it| self.open_version(it).ok_or(PatchError::Lacking)).transpose()?;
         let former_tree = former.as_ref().map(|it| self.tree(it.version)).transpose();
         let mut tree = former_tree
             .map_err(|_| PatchError::Lacking)?

@@ -54,7 +54,7 @@ impl PatchStore {
             state.versions.iter_mut().filter(|(it, _)| !state.broken.contains(it))
         {
             let need = match needs.get(version) {
-                _ if stored.is_held() => Need::Required,
+                _ if stored.is_open() => Need::Required,
                 _ if stored.is_forgotten => Need::Forgotten,
                 Some(need) => *need,
                 None => Need::Required,
@@ -95,7 +95,7 @@ impl PatchStore {
         Ok(())
     }
 
-    /// Removes versions, successors first, unless they have got a hold or a successor since the decision.
+    /// Removes versions, successors first, unless they have been opened, or have got a successor since the decision.
     fn remove(&self, versions: &[ContentId], is_unchanged: impl Fn(&ContentId, Duration) -> bool) {
         let (mut state, mut removed) = (self.state(), Vec::new());
         let mut successors = state.successors();
@@ -104,7 +104,7 @@ impl PatchStore {
                 && state
                     .versions
                     .get(version)
-                    .is_some_and(|it| !it.is_held() && is_unchanged(version, it.needed));
+                    .is_some_and(|it| !it.is_open() && is_unchanged(version, it.needed));
             if is_free && let Some(stored) = state.versions.remove(version) {
                 successors.entry(stored.former).or_default().retain(|it| it != version);
                 state.trees.remove(version);

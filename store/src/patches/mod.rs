@@ -30,7 +30,7 @@ pub(crate) use self::adding::{ChangedBlocks, each_block};
 pub(crate) use self::format::Header;
 pub use self::format::reread_patch;
 pub(crate) use self::store::Scratch;
-pub use self::store::{Hold, PatchStore};
+pub use self::store::{OpenVersion, PatchStore};
 pub use self::summary::Summary;
 pub(crate) use self::thinning::Need;
 pub(crate) use self::tree::Tree;

@@ -50,7 +50,7 @@ pub(super) struct Stored {
     /// When it came, and when it was last known to be needed, since 1970.
     pub(super) added: Duration,
     pub(super) needed: Duration,
-    holds: Arc<()>,
+    openers: Arc<()>,
     pub(super) is_damaged: bool,
     /// Its bytes have to go, as far as no other version has them.
     pub(super) is_forgotten: bool,
@@ -58,18 +58,26 @@ pub(super) struct Stored {
 
 impl Stored {
     fn new(patch: PatchFile, former: Option<ContentId>, added: Duration) -> Self {
-        let (patch, holds) = (Arc::new(patch), Arc::default());
-        Self { patch, former, added, needed: added, holds, is_damaged: false, is_forgotten: false }
+        let (patch, openers) = (Arc::new(patch), Arc::default());
+        Self {
+            patch,
+            former,
+            added,
+            needed: added,
+            openers,
+            is_damaged: false,
+            is_forgotten: false,
+        }
     }
 
-    pub(super) fn is_held(&self) -> bool {
-        Arc::strong_count(&self.holds) > 1
+    pub(super) fn is_open(&self) -> bool {
+        Arc::strong_count(&self.openers) > 1
     }
 }
 
 /// Keeps a version in the store until it is dropped.
 #[derive(Clone, Debug)]
-pub struct Hold {
+pub struct OpenVersion {
     /// The version.
     pub version: ContentId,
     _count: Arc<()>,
@@ -250,19 +258,19 @@ impl PatchStore {
     /// Whether all patches of a version are here, as far as is known without reading them.
     #[must_use]
     pub fn has(&self, version: ContentId) -> bool {
-        version.is_tree() && self.hold(version).is_some()
+        version.is_tree() && self.open_version(version).is_some()
     }
 
     /// Keeps a version, if this host [has](Self::has) it.
     #[must_use]
-    pub fn hold(&self, version: ContentId) -> Option<Hold> {
+    pub fn open_version(&self, version: ContentId) -> Option<OpenVersion> {
         #[cfg(test)]
         if self.state().hidden.pop_if(|hidden| *hidden == version).is_some() {
             return None;
         }
         let state = self.state();
         let stored = state.versions.get(&version).filter(|it| !it.is_forgotten)?;
-        state.is_sound(version).then(|| Hold { version, _count: stored.holds.clone() })
+        state.is_sound(version).then(|| OpenVersion { version, _count: stored.openers.clone() })
     }
 
     /// Lets so many looks miss a version, as if it arrived only after them.
@@ -373,17 +381,17 @@ impl PatchStore {
         Ok(patch)
     }
 
-    /// Adds the version of a verified patch, whose former version the caller holds.
+    /// Adds the version of a verified patch, whose former version the caller has open.
     pub(super) fn insert(
         &self,
         at: (&Dir, &Name),
         header: Header,
         tree: Tree,
-    ) -> Result<Hold, PatchError> {
+    ) -> Result<OpenVersion, PatchError> {
         let version = header.version;
-        if let Some(hold) = self.renew(version) {
+        if let Some(opened) = self.renew(version) {
             self.state().cache(version, Arc::new(tree));
-            return Ok(hold);
+            return Ok(opened);
         }
         let mut stored =
             Stored::new(self.store_file(at, header)?, header.former, self.history.wall());
@@ -395,7 +403,7 @@ impl PatchStore {
         } else {
             if let Some(broken) = state.versions.remove(&version) {
                 broken.patch.retire();
-                (stored.holds, stored.added) = (broken.holds.clone(), broken.added);
+                (stored.openers, stored.added) = (broken.openers.clone(), broken.added);
             }
             state.versions.insert(version, stored);
             if !state.broken.is_empty() {
@@ -408,11 +416,11 @@ impl PatchStore {
     }
 
     /// Keeps a version that has come again.
-    pub(super) fn renew(&self, version: ContentId) -> Option<Hold> {
+    pub(super) fn renew(&self, version: ContentId) -> Option<OpenVersion> {
         let mut state = self.state();
         let is_sound = state.is_sound(version);
         let stored = state.versions.get_mut(&version).filter(|_| is_sound)?;
         (stored.needed, stored.is_forgotten) = (self.history.wall(), false);
-        Some(Hold { version, _count: stored.holds.clone() })
+        Some(OpenVersion { version, _count: stored.openers.clone() })
     }
 }

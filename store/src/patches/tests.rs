@@ -37,7 +37,7 @@ pub(crate) fn write_patch(
     (dir, name): (&Dir, &str),
     former: ContentId,
     bytes: &[u8],
-) -> Hold {
+) -> OpenVersion {
     let (tree, size) = (store.tree(former).unwrap(), bytes.len().try_into().unwrap());
     let (mut numbers, mut blocks) = (Vec::new(), Vec::new());
     each_block(&file_with(dir, "t.draft.live", bytes), size, |number, block| {
@@ -49,7 +49,7 @@ pub(crate) fn write_patch(
     })
     .unwrap();
     file_with(dir, name, &[]);
-    let changed = ChangedBlocks { former: store.hold(former).unwrap(), size, numbers };
+    let changed = ChangedBlocks { former: store.open_version(former).unwrap(), size, numbers };
     store
         .make(&changed, &file_with(dir, "t.draft.live", &blocks), (dir, &Name::new(name).unwrap()))
         .unwrap()
@@ -94,7 +94,7 @@ impl Host {
         self.store.write_version((&self.dir, &file), None, version).map(|()| bytes_of(&file))
     }
 
-    fn accept(&self, patch: &[u8], version: ContentId) -> Result<Hold, PatchError> {
+    fn accept(&self, patch: &[u8], version: ContentId) -> Result<OpenVersion, PatchError> {
         file_with(&self.dir, "received", patch);
         self.store.accept((&self.dir, &Name::new("received").unwrap()), version)
     }
@@ -259,7 +259,7 @@ fn a_forgotten_block_is_in_no_file() {
 fn old_versions_go_unless_they_are_held() {
     let (all, host) = (series(), Host::new());
     host.write(&all);
-    let hold = host.store.hold(tree_id(&all[1]));
+    let opened = host.store.open_version(tree_id(&all[1]));
     host.fs.pass(Duration::from_hours(2));
     host.thin(|it| if it == tree_id(&all[3]) { Need::Required } else { Need::None });
     // The first patch is far too large to be merged for so little.
@@ -267,7 +267,7 @@ fn old_versions_go_unless_they_are_held() {
         all.iter().map(|it| host.store.has(tree_id(it))).collect::<Vec<_>>(),
         [true, true, false, true]
     );
-    drop(hold);
+    drop(opened);
     host.fs.pass(Duration::from_hours(2));
     host.thin(|_| Need::None);
     assert_eq!(host.stored_files(), [""; 0]);

@@ -230,12 +230,12 @@ pub struct Placed {
     /// The last state that disk and log had in common.
     pub base: Option<Base>,
     /// For a vanished or overwritten file: the decision about a mass of such changes, if it must survive a restart.
-    pub hold: Option<Hold>,
+    pub hold: Option<HoldState>,
 }
 
 /// The decision about a vanished file, by the breaker for mass deletions or by a user (trap T20).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Hold {
+pub enum HoldState {
     /// Too many others vanished with it: a user decides.
     Held(HoldNote),
     /// A user approved the deletion: it is proposed, however many others vanish with it.
@@ -265,7 +265,7 @@ impl Placed {
     pub fn without_idle_hold(mut self) -> Self {
         let is_overwrite = matches!(
             self.hold,
-            Some(Hold::Overwrite(_) | Hold::OverwriteApproved | Hold::Rules(..))
+            Some(HoldState::Overwrite(_) | HoldState::OverwriteApproved | HoldState::Rules(..))
         );
         let can_be_held = if self.seen.is_some() { is_overwrite } else { self.base.is_some() };
         if !can_be_held {

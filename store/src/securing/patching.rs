@@ -11,21 +11,21 @@ use pickbox_types::content_id::ContentId;
 use super::secured::{Obstacle, Secured, SecuredBytes, StagedCopy};
 use super::{Copier, FileOrder, Method, Round, Securer};
 use crate::contents::CutCopy;
-use crate::patches::{ChangedBlocks, Hold, PatchError, PatchStore};
+use crate::patches::{ChangedBlocks, OpenVersion, PatchError, PatchStore};
 
 /// What the patch of a file begins from.
 #[derive(Clone, Debug)]
 pub(crate) struct PatchStart {
     pub(crate) store: Arc<PatchStore>,
     /// `None` until the store has a version of the file.
-    pub(crate) former: Option<Hold>,
+    pub(crate) former: Option<OpenVersion>,
 }
 
 /// A patch in staging, whose version this host has.
 #[derive(Debug)]
 pub(crate) struct MadePatch {
     pub(crate) file: StagedCopy,
-    pub(crate) hold: Hold,
+    pub(crate) opened: OpenVersion,
     /// The size of the version.
     pub(crate) size: u64,
 }
@@ -114,9 +114,9 @@ impl Secured {
         let CutCopy::Staged(name) = &file.place else {
             return Err(Obstacle::NoRoom(blocks.stat.size));
         };
-        let hold = store.make(changed, &blocks.open()?, (&copier.staging, name))?;
+        let opened = store.make(changed, &blocks.open()?, (&copier.staging, name))?;
         file.stat = file.open()?.stat()?;
-        self.bytes = SecuredBytes::Patch(Box::new(MadePatch { file, hold, size: changed.size }));
+        self.bytes = SecuredBytes::Patch(Box::new(MadePatch { file, opened, size: changed.size }));
         Ok(())
     }
 }

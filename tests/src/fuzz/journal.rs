@@ -4,7 +4,7 @@ use pickbox_raft_core::ids::{Incarnation, Serial};
 use pickbox_store::placed::journal::{
     DiskFacts, Note, OperationKind, ProposalNote, ProposedRow, encode, replay,
 };
-use pickbox_store::placed::{Hold, HoldNote, LocalId, Placed, Seen};
+use pickbox_store::placed::{HoldNote, HoldState, LocalId, Placed, Seen};
 use pickbox_types::name::Name;
 use pickbox_types::reconcile::{Base, Place, View};
 use pickbox_types::record::{Attributes, Body, FileId, VersionVector};
@@ -100,8 +100,8 @@ fn notes() -> Option<Vec<Note>> {
     let note = HoldNote { number: 3, since_ms: 9 };
     Some(vec![
         Note::Row(id, Some(row(None))),
-        Note::Row(id, Some(held(Hold::Held(note)))),
-        Note::Row(id, Some(held(Hold::Approved))),
+        Note::Row(id, Some(held(HoldState::Held(note)))),
+        Note::Row(id, Some(held(HoldState::Approved))),
         Note::Intent(id, row(Some(seen.clone()))),
         Note::Flight(Some(flight)),
         Note::Row(id, Some(row(Some(seen)))),

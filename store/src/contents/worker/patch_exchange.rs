@@ -22,7 +22,7 @@ use crate::contents::machine::{Done, Machine, PullFailure, PullKey};
 use crate::contents::message::Message;
 use crate::contents::staging::staged_name;
 use crate::contents::{ContentCommand, ContentEvent, FetchForm};
-use crate::patches::{Header, Hold, PatchError, PatchStore, Scratch, Summary};
+use crate::patches::{Header, OpenVersion, PatchError, PatchStore, Scratch, Summary};
 
 /// A patch for a peer is kept for so long after its last use.
 const MADE_KEPT: Duration = Duration::from_mins(1);
@@ -101,7 +101,7 @@ struct CatchUp {
     path: Option<RelPath>,
     size: u64,
     /// Keeps the basis.
-    hold: Option<Hold>,
+    opened: Option<OpenVersion>,
     summary: Summary,
     inquiry: Inquiry,
     stage: Stage,
@@ -135,7 +135,7 @@ pub struct PatchExchange {
     pub(super) jobs: PatchJobs,
     arrivals: BTreeMap<PullKey, Arrival>,
     /// The versions for which this host has answered `Have`, by the hash of their patches.
-    held: BTreeMap<ContentId, Hold>,
+    confirmed: BTreeMap<ContentId, OpenVersion>,
     wishes: BTreeMap<ContentId, Wish>,
     hints: BTreeMap<ContentId, Hint>,
     newest: BTreeMap<RelPath, ContentId>,
@@ -163,7 +163,7 @@ impl PatchExchange {
             staging,
             jobs: PatchJobs::default(),
             arrivals: BTreeMap::new(),
-            held: BTreeMap::new(),
+            confirmed: BTreeMap::new(),
             wishes: BTreeMap::new(),
             hints: BTreeMap::new(),
             newest: BTreeMap::new(),
@@ -214,7 +214,7 @@ impl PatchExchange {
 
     /// Lets go of what is no longer needed, and begins the repair of damaged patches.
     pub fn keep_up(&mut self, transfers: &impl PatchTransfers, now: Duration) {
-        self.held.retain(|patch, _| transfers.is_staged(*patch));
+        self.confirmed.retain(|patch, _| transfers.is_staged(*patch));
         self.hints.retain(|version, _| self.wishes.contains_key(version));
         self.made.retain(|_, (_, used)| now < *used + MADE_KEPT);
         if self.catch_ups.is_empty() {
@@ -357,8 +357,8 @@ impl PatchExchange {
     }
 
     fn make(&mut self, peer: NodeId, summary: Summary, version: ContentId) {
-        let Some(hold) =
-            self.store.hold(version).filter(|_| self.jobs.waiting_long() < WAITING_MAX)
+        let Some(opened) =
+            self.store.open_version(version).filter(|_| self.jobs.waiting_long() < WAITING_MAX)
         else {
             return self.effects.push(PatchEffect::Send(
                 peer,
@@ -369,7 +369,7 @@ impl PatchExchange {
         let (store, scratch) = (self.store.clone(), self.store.scratch(&self.staging));
         let make = move || {
             let file = scratch.create()?;
-            store.write_patch((&scratch.dir, &file), &summary, hold.version)?;
+            store.write_patch((&scratch.dir, &file), &summary, opened.version)?;
             let (hash, size) = hash_file(&file)?;
             Ok((file, hash.into_id(), size))
         };
@@ -409,21 +409,25 @@ impl PatchExchange {
     }
 
     fn advance_wish(&mut self, version: ContentId, transfers: &impl PatchTransfers) {
-        let (hold, is_arriving) = (self.store.hold(version), self.is_arriving(version));
+        let (opened, is_arriving) = (self.store.open_version(version), self.is_arriving(version));
         let Some(wish) = self.wishes.get_mut(&version).filter(|it| !it.is_being_written) else {
             return;
         };
-        match hold {
+        match opened {
             Some(_) if transfers.local_form(version) == Some(FetchForm::StagedOrPatches) => {
                 self.wishes.remove(&version);
                 self.effects.push(PatchEffect::Done(Done::Passed(version)));
                 self.effects.push(PatchEffect::Notify(ContentEvent::Patchable(version)));
             }
-            Some(hold) => {
+            Some(opened) => {
                 wish.is_being_written = true;
                 let (store, scratch) = (self.store.clone(), self.store.scratch(&self.staging));
                 let write = move || {
-                    store.write_version((&scratch.dir, &scratch.create()?), None, hold.version)?;
+                    store.write_version(
+                        (&scratch.dir, &scratch.create()?),
+                        None,
+                        opened.version,
+                    )?;
                     Ok(scratch)
                 };
                 self.jobs.add(Length::Long, move || JobDone::Written(version, write()));
@@ -449,23 +453,23 @@ impl PatchExchange {
             return;
         }
         let newest = path.as_ref().and_then(|it| self.newest.get(it)).copied();
-        let known = newest.into_iter().chain(basis).find_map(|it| self.store.hold(it));
+        let known = newest.into_iter().chain(basis).find_map(|it| self.store.open_version(it));
         let (store, folder, own) = (self.store.clone(), self.folder.clone(), path.clone());
         let import = move |store: &PatchStore| {
             let live = LiveFile::open_any(&folder, &own?).ok()?;
             store.import(live.file(), live.size()).ok()
         };
         self.jobs.add(Length::Long, move || {
-            let hold = known.or_else(|| import(&store));
+            let opened = known.or_else(|| import(&store));
             let summary =
-                hold.as_ref().and_then(|it| store.summary(it.version, (version, size)).ok());
-            JobDone::Summed(version, hold, summary.unwrap_or_default())
+                opened.as_ref().and_then(|it| store.summary(it.version, (version, size)).ok());
+            JobDone::Summed(version, opened, summary.unwrap_or_default())
         });
         let summary = Summary::default();
         let inquiry = Inquiry::new(size, source);
         self.catch_ups.insert(
             version,
-            CatchUp { path, size, hold: None, summary, inquiry, stage: Stage::Working },
+            CatchUp { path, size, opened: None, summary, inquiry, stage: Stage::Working },
         );
     }
 
@@ -517,19 +521,19 @@ impl PatchExchange {
                     return;
                 };
                 let done = match result {
-                    Ok(hold) => {
-                        self.note_newest(transfers.pulled_path(pull).cloned(), hold.version);
-                        self.held.insert(content, hold);
+                    Ok(opened) => {
+                        self.note_newest(transfers.pulled_path(pull).cloned(), opened.version);
+                        self.confirmed.insert(content, opened);
                         Done::Stored { pull, content, size }
                     }
                     Err(error) => Done::PullFailed { pull, reason: failure(error) },
                 };
                 self.effects.push(PatchEffect::Done(done));
             }
-            JobDone::Summed(version, hold, summary) => {
+            JobDone::Summed(version, opened, summary) => {
                 if let Some(catch_up) = self.catch_ups.get_mut(&version) {
-                    (catch_up.hold, catch_up.summary, catch_up.stage) =
-                        (hold, summary, Stage::Asking);
+                    (catch_up.opened, catch_up.summary, catch_up.stage) =
+                        (opened, summary, Stage::Asking);
                 }
             }
             JobDone::CaughtUp(version, Err(PatchError::Damaged)) => {

@@ -10,7 +10,7 @@ use pickbox_types::content_id::ContentId;
 
 use crate::background::{Background, DeferredJobs};
 use crate::contents::machine::PullKey;
-use crate::patches::{Hold, PatchError, Scratch, Summary};
+use crate::patches::{OpenVersion, PatchError, Scratch, Summary};
 
 /// The jobs of each kind that run at a time.
 const RUNNING_MAX: usize = 3;
@@ -19,11 +19,11 @@ const RUNNING_MAX: usize = 3;
 #[derive(Debug)]
 pub(super) enum JobDone {
     /// The patch of an offer was verified and stored.
-    Accepted(PullKey, Result<Hold, PatchError>),
+    Accepted(PullKey, Result<OpenVersion, PatchError>),
     /// This host knows from which version it catches up with that one.
-    Summed(ContentId, Option<Hold>, Summary),
+    Summed(ContentId, Option<OpenVersion>, Summary),
     /// The patch that a peer has made for that was verified and stored.
-    CaughtUp(ContentId, Result<Hold, PatchError>),
+    CaughtUp(ContentId, Result<OpenVersion, PatchError>),
     /// The patch to a version for a peer, with its hash and size.
     Made(NodeId, ContentId, Result<(File, ContentId, u64), PatchError>),
     /// A version as a whole file.

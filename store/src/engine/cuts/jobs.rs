@@ -143,7 +143,7 @@ impl Step<'_> {
         let former = [own, content_of(index.record_at(path)?.as_ref()), imported]
             .into_iter()
             .flatten()
-            .find_map(|it| store.hold(it));
+            .find_map(|it| store.open_version(it));
         let changes_in_place = own.is_some()
             && !service.habits.growing.contains(path)
             && (former.is_some() || !service.is_at_rest());

@@ -222,7 +222,7 @@ impl Step<'_> {
                 );
             }
             (Some((SecuredBytes::Patch(made), _)), _) => {
-                let (version, size) = (made.hold.version, made.size);
+                let (version, size) = (made.opened.version, made.size);
                 if content_of(self.view.index().record_at(path)?.as_ref()) == Some(version) {
                     return Ok(Some(ContentSource::Logged(path.clone())));
                 }

@@ -21,7 +21,7 @@ use crate::engine::disk::state_dir::files_called;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::wall_clock::wall_ms;
 use crate::engine::state::Engine;
-use crate::placed::{Hold, HoldNote, LocalId, Placed, Seen};
+use crate::placed::{HoldNote, HoldState, LocalId, Placed, Seen};
 
 /// Inodes of deleted files that are kept. A moved file beyond that counts as deleted and created.
 const GONE_MAX: usize = 262_144;
@@ -37,13 +37,15 @@ impl Engine {
     ) -> Result<(), Fatal> {
         self.note_zone(id)?;
         match row.hold {
-            Some(Hold::Approved | Hold::OverwriteApproved) => self.pending.approve_deletion(id),
+            Some(HoldState::Approved | HoldState::OverwriteApproved) => {
+                self.pending.approve_deletion(id)
+            }
             _ if self.is_never_held_row(row)? => self.pending.approve_deletion(id),
-            Some(Hold::Held(note) | Hold::Overwrite(note)) => {
+            Some(HoldState::Held(note) | HoldState::Overwrite(note)) => {
                 self.deletions.held.note_hold(note, row.parent);
                 self.pending.hold(id, note.number);
             }
-            None | Some(Hold::Rules(..)) => {
+            None | Some(HoldState::Rules(..)) => {
                 let before = self.pending.weighing_count();
                 self.pending.check_deletion(id);
                 if self.pending.weighing_count() > before {
@@ -75,7 +77,7 @@ impl Engine {
         for id in held {
             // What would be ignored is counted again.
             if let Some(row) = self.row(id)?
-                && (self.is_never_held_row(&row)? || matches!(row.hold, Some(Hold::Rules(..))))
+                && (self.is_never_held_row(&row)? || matches!(row.hold, Some(HoldState::Rules(..))))
             {
                 row.base.and_then(|base| self.deletions.held.breaker.remove(base.id));
                 exempt.insert(id);
@@ -165,12 +167,12 @@ impl Engine {
         for id in rows {
             if overwritten.contains(&id) {
                 self.deletions.held.note_kind(note.number, HoldKind::Overwrites);
-                self.enter_hold(id, note, Hold::Overwrite(note))?;
+                self.enter_hold(id, note, HoldState::Overwrite(note))?;
             } else if self.pending.is_weighing(id) {
                 intake.rows.push(id);
             } else {
                 // It is in the outbox, and would be proposed before its turn.
-                self.enter_hold(id, note, Hold::Held(note))?;
+                self.enter_hold(id, note, HoldState::Held(note))?;
             }
         }
         let rows = self.pending.held_count_in(note.number) + intake.rows.len();
@@ -188,7 +190,7 @@ impl Engine {
         {
             // Since the decision, the file may have come back, or have been changed on another host.
             if self.pending.is_weighing(id) && self.seen_stat(id)?.is_none() {
-                self.enter_hold(id, intake.hold, Hold::Held(intake.hold))?;
+                self.enter_hold(id, intake.hold, HoldState::Held(intake.hold))?;
             }
         }
         if intake.rows.is_empty() {
@@ -199,7 +201,7 @@ impl Engine {
         Ok(())
     }
 
-    fn enter_hold(&mut self, id: LocalId, note: HoldNote, hold: Hold) -> Result<(), Fatal> {
+    fn enter_hold(&mut self, id: LocalId, note: HoldNote, hold: HoldState) -> Result<(), Fatal> {
         self.pending.hold(id, note.number);
         let Some(mut row) = self.row(id)? else { return Ok(()) };
         self.deletions.held.note_hold(note, row.parent);
@@ -213,7 +215,7 @@ impl Engine {
     }
 
     /// Lets a held row go on. With an `approval`, nothing holds it again.
-    fn release_row(&mut self, id: LocalId, approval: Option<Hold>) -> Result<(), Fatal> {
+    fn release_row(&mut self, id: LocalId, approval: Option<HoldState>) -> Result<(), Fatal> {
         self.pending.forget_deletion(id);
         let Some(mut row) = self.row(id)? else { return Ok(()) };
         row.hold = approval;
@@ -261,7 +263,8 @@ impl Engine {
 
     /// Whether a row is held because it would ignore many files.
     pub(in crate::engine) fn is_held_rules(&self, id: LocalId) -> bool {
-        self.row(id).is_ok_and(|row| matches!(row.and_then(|it| it.hold), Some(Hold::Rules(..))))
+        self.row(id)
+            .is_ok_and(|row| matches!(row.and_then(|it| it.hold), Some(HoldState::Rules(..))))
     }
 
     /// Notes a person's decision about these rows, which are still held, and returns the answer.
@@ -364,8 +367,10 @@ impl Engine {
         }
         if verdict == Verdict::Pass {
             let approval = match row.hold {
-                Some(Hold::Overwrite(_) | Hold::Rules(..)) => Hold::OverwriteApproved,
-                _ => Hold::Approved,
+                Some(HoldState::Overwrite(_) | HoldState::Rules(..)) => {
+                    HoldState::OverwriteApproved
+                }
+                _ => HoldState::Approved,
             };
             return self.release_row(id, Some(approval));
         }
@@ -382,7 +387,7 @@ impl Engine {
 }
 
 pub(super) fn is_overwritten(row: &Placed) -> bool {
-    matches!(row.hold, Some(Hold::Overwrite(_)))
+    matches!(row.hold, Some(HoldState::Overwrite(_)))
 }
 
 /// Whether a row and an inode are both files, directories or symlinks.

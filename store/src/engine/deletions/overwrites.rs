@@ -4,7 +4,7 @@
 //! is about to be proposed, and counted when it is applied. A series of deletions is also weighed as a whole before that.
 //! Writes of clients, which include restores, are neither.
 //!
-//! Held overwrites share the holds of deletions. Their rows carry [`Hold::Overwrite`], which survives a restart.
+//! Held overwrites share the holds of deletions. Their rows carry [`HoldState::Overwrite`], which survives a restart.
 
 use pickbox_fs::Space;
 use pickbox_raft_core::ids::{Index, NodeId};
@@ -32,7 +32,7 @@ use crate::engine::outbound::transfers::content_of;
 use crate::engine::outbound::wall_clock::wall_ms;
 use crate::engine::pending::reason::Blocker;
 use crate::engine::state::Engine;
-use crate::placed::{Hold, LocalId, Placed};
+use crate::placed::{HoldState, LocalId, Placed};
 
 /// The row of the engine's table with the count.
 const COUNT_ROW: &str = "overwrites";
@@ -396,7 +396,7 @@ impl Engine {
         self.pending.forget_deletion(id);
         self.pending.hold(id, note.number);
         self.end_held_offer(id);
-        self.set_row(id, Some(&Placed { hold: Some(Hold::Overwrite(note)), ..row.clone() }))
+        self.set_row(id, Some(&Placed { hold: Some(HoldState::Overwrite(note)), ..row.clone() }))
     }
 
     /// Lets the other nodes drop a held content, and later changes go on without it.
@@ -414,8 +414,14 @@ impl Engine {
         row: &mut Placed,
         decision: &Decision,
     ) -> Result<bool, Fatal> {
-        let (Some(hold @ (Hold::Overwrite(_) | Hold::OverwriteApproved | Hold::Rules(..))), true) =
-            (row.hold, self.is_live())
+        let (
+            Some(
+                hold @ (HoldState::Overwrite(_)
+                | HoldState::OverwriteApproved
+                | HoldState::Rules(..)),
+            ),
+            true,
+        ) = (row.hold, self.is_live())
         else {
             return Ok(false);
         };
@@ -430,7 +436,7 @@ impl Engine {
             _ => false,
         };
         match hold {
-            Hold::Rules(note, content)
+            HoldState::Rules(note, content)
                 if displaces && self.held_state(id, row)? == Some(content) =>
             {
                 self.deletions.held.note_hold(note, row.parent);
@@ -438,14 +444,14 @@ impl Engine {
                 self.pending.hold(id, note.number);
                 return Ok(true);
             }
-            Hold::Overwrite(note) if displaces && !self.is_never_held_row(row)? => {
+            HoldState::Overwrite(note) if displaces && !self.is_never_held_row(row)? => {
                 self.deletions.held.note_hold(note, row.parent);
                 self.deletions.held.note_kind(note.number, HoldKind::Overwrites);
                 self.pending.hold(id, note.number);
                 self.end_held_offer(id);
                 return Ok(true);
             }
-            Hold::OverwriteApproved if displaces => {}
+            HoldState::OverwriteApproved if displaces => {}
             _ => {
                 row.hold = None;
                 self.set_row(id, Some(row))?;
@@ -555,7 +561,7 @@ impl Engine {
 }
 
 fn is_approved(row: &Placed) -> bool {
-    matches!(row.hold, Some(Hold::Approved | Hold::OverwriteApproved))
+    matches!(row.hold, Some(HoldState::Approved | HoldState::OverwriteApproved))
 }
 
 /// The version of a record, if it has bytes.

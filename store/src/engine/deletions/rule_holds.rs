@@ -16,7 +16,7 @@ use crate::engine::deletions::held_deletions::HoldKind;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::wall_clock::wall_ms;
 use crate::engine::state::Engine;
-use crate::placed::{Hold, LocalId, Placed};
+use crate::placed::{HoldState, LocalId, Placed};
 
 /// Such a change that passed. Those within the breaker's window count together.
 #[derive(Clone, Copy, Debug)]
@@ -78,7 +78,10 @@ impl Engine {
         self.remember_number(note.number)?;
         self.deletions.held.note_kind(note.number, HoldKind::Rules);
         self.pending.hold(id, note.number);
-        self.set_row(id, Some(&Placed { hold: Some(Hold::Rules(note, content)), ..row.clone() }))?;
+        self.set_row(
+            id,
+            Some(&Placed { hold: Some(HoldState::Rules(note, content)), ..row.clone() }),
+        )?;
         self.metrics.counters.holds += 1;
         log::error!("event=ignore_rules_held hold={} count={count}", self.hold_name(note.number));
         Ok(true)

@@ -16,7 +16,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::outbound::wall_clock::wall_ms;
 use crate::engine::state::Engine;
-use crate::placed::{Hold, LocalId, Placed};
+use crate::placed::{HoldState, LocalId, Placed};
 
 /// The longest time that deletions wait for git to end a command.
 const GIT_MS_MAX: u64 = 30_000;
@@ -150,7 +150,7 @@ impl Engine {
             self.pending.approve_deletion(*id);
             // Their bytes do not count either, also after a restart.
             if let Some(row) = self.row(*id)?.filter(|_| self.has_brake()) {
-                self.set_row(*id, Some(&Placed { hold: Some(Hold::Approved), ..row }))?;
+                self.set_row(*id, Some(&Placed { hold: Some(HoldState::Approved), ..row }))?;
             }
         }
         deletions.retain(|it| !kept.contains(&it.row));

@@ -11,7 +11,7 @@ use pickbox_types::stat::Stat;
 
 use crate::background::Background;
 use crate::contents::live_file::{LiveFile, copy};
-use crate::patches::{Hold, PatchError, PatchStore, Scratch};
+use crate::patches::{OpenVersion, PatchError, PatchStore, Scratch};
 use crate::placed::{LocalId, Placed};
 use crate::securing::Reading;
 
@@ -28,7 +28,7 @@ pub(super) struct InPlace {
 #[derive(Debug)]
 pub(super) struct Built {
     pub(super) file: Scratch,
-    pub(super) hold: Hold,
+    pub(super) opened: OpenVersion,
 }
 
 /// What a file in staging is made from.
@@ -36,7 +36,7 @@ pub(super) struct Built {
 pub(super) enum Start {
     Nothing,
     /// A copy of this file of the folder, which has that version.
-    Live(LiveFile, Hold),
+    Live(LiveFile, OpenVersion),
     /// One that the log has overtaken while it was made.
     Earlier(Built),
 }
@@ -124,8 +124,8 @@ pub(super) fn open_quietly(
 pub(super) fn write_in_place(
     store: &PatchStore,
     (dir, file): (&Dir, &File),
-    from: &Hold,
-    to: &Hold,
+    from: &OpenVersion,
+    to: &OpenVersion,
 ) -> Result<Stat, PatchError> {
     store.write_version((dir, file), Some(from.version), to.version)?;
     let stat = file.stat()?;
@@ -138,17 +138,17 @@ pub(super) fn build(
     store: &PatchStore,
     staging: &Arc<Dir>,
     start: Start,
-    hold: Hold,
+    opened: OpenVersion,
 ) -> Result<Built, PatchError> {
     let fresh = store.scratch(staging);
     let (file, from) = match start {
-        Start::Earlier(Built { file, hold }) => (file, Some(hold)),
+        Start::Earlier(Built { file, opened }) => (file, Some(opened)),
         Start::Live(live, former) if copy_of(&live, &fresh.create()?) => (fresh, Some(former)),
         Start::Live(..) | Start::Nothing => fresh.create().map(|_| (fresh, None))?,
     };
     let from = from.as_ref().map(|it| it.version);
-    store.write_version((staging, &staging.open_ours(&file.name)?), from, hold.version)?;
-    Ok(Built { file, hold })
+    store.write_version((staging, &staging.open_ours(&file.name)?), from, opened.version)?;
+    Ok(Built { file, opened })
 }
 
 /// Clones or copies a file of the folder. Returns whether it has stayed the same meanwhile.

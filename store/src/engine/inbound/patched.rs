@@ -27,7 +27,7 @@ use crate::engine::inbound::wait_reason::{Placing, WaitReason, or_waits};
 use crate::engine::outbound::transfers::large_content;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
-use crate::patches::{Hold, PatchError};
+use crate::patches::{OpenVersion, PatchError};
 use crate::placed::{LocalId, Placed, Seen};
 
 /// How long a version waits for a file to be closed, since a copy costs much more. The watcher opens files too.
@@ -65,13 +65,14 @@ impl Engine {
         dir: &Dir,
     ) -> Placing<()> {
         let store = self.disk.history.patches().clone();
-        let from = large_content(&record.body).and(row.content()).and_then(|it| store.hold(it));
+        let from =
+            large_content(&record.body).and(row.content()).and_then(|it| store.open_version(it));
         let (Some(from), Some(seen), &Body::File { content, size }) =
             (from, &row.seen, &record.body)
         else {
             return Ok(());
         };
-        let Some(to) = store.hold(content) else {
+        let Some(to) = store.open_version(content) else {
             // RACE: the patch may arrive at any moment. A second look, for staging, would then copy the whole file.
             let is_missing = content.is_tree() && !self.look_in_staging(content).surely_exists();
             return if is_missing {
@@ -128,7 +129,7 @@ impl Engine {
         // If the rows cannot be read, the next step of placing ends the node.
         let row =
             self.row_of(id).ok().flatten().and_then(|local| Some((local, self.row(local).ok()??)));
-        let Some(hold) = store.hold(version) else {
+        let Some(opened) = store.open_version(version) else {
             let row = row.as_ref().map(|(_, row)| row);
             return Err(self.fetch_patch((id, record), row, (version, size)));
         };
@@ -136,7 +137,7 @@ impl Engine {
             return Err(WaitReason::Patching);
         }
         let start = match self.inbound.patch_writes.built.remove(&id) {
-            Some(Ok(Built { file, hold })) if hold.version == version => {
+            Some(Ok(Built { file, opened })) if opened.version == version => {
                 return match file.dir.rename_no_replace(&file.name, &file.dir, &whole_name(version))
                 {
                     Ok(()) | Err(FolderError::Exists(_)) => Ok(()),
@@ -152,7 +153,7 @@ impl Engine {
             }
         };
         let staging = self.shared_staging()?;
-        let job = self.start_patch_job(move || build(&store, &staging, start, hold));
+        let job = self.start_patch_job(move || build(&store, &staging, start, opened));
         self.inbound.patch_writes.add_building(id, job);
         Err(WaitReason::Patching)
     }
@@ -183,13 +184,13 @@ impl Engine {
 
     /// The file of a row as the start of another version, if it has one that the store has too.
     fn live_start(&mut self, local: LocalId, row: &Placed) -> Option<Start> {
-        let hold: Hold = self.disk.history.patches().hold(row.content()?)?;
+        let opened: OpenVersion = self.disk.history.patches().open_version(row.content()?)?;
         let dir = self.dir(row.parent).ok()?;
         // The version of a database includes the commits in its log.
         if self.scrubs.distrusts(local) || !self.side_files_of(&dir, &row.name).is_empty() {
             return None;
         }
-        Some(Start::Live(LiveFile::open_in(&dir, &row.name, row.seen.as_ref()?.stat).ok()?, hold))
+        Some(Start::Live(LiveFile::open_in(&dir, &row.name, row.seen.as_ref()?.stat).ok()?, opened))
     }
 
     /// Takes in the jobs that have ended, and the writes in place that end within this time.
@@ -269,7 +270,8 @@ impl Engine {
         row: &Placed,
     ) -> Result<Option<bool>, Fatal> {
         let store = self.disk.history.patches().clone();
-        let former = row.base.as_ref().and_then(|it| store.hold(large_content(&it.view.body)?));
+        let former =
+            row.base.as_ref().and_then(|it| store.open_version(large_content(&it.view.body)?));
         let (Some(former), Some(seen), Ok(dir)) = (former, &row.seen, self.dir(row.parent)) else {
             return Ok(Some(false));
         };

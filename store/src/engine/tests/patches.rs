@@ -11,7 +11,7 @@ use super::needed_files::report;
 use super::writers::app;
 use crate::contents::{ContentCommand, ContentEvent};
 use crate::engine::Event;
-use crate::patches::Hold;
+use crate::patches::OpenVersion;
 use crate::patches::tests::tree_id;
 
 const STANDBY: usize = 1;
@@ -40,7 +40,7 @@ fn commit_version(fleet: &mut Fleet, text: &str) {
 }
 
 /// Adds a version to the patches of the standby.
-fn store_version(fleet: &mut Fleet, text: &str) -> Hold {
+fn store_version(fleet: &mut Fleet, text: &str) -> OpenVersion {
     let disk = &fleet.hosts[STANDBY].engine().disk;
     let file = disk.staging.create_anew(&Name::new("t.draft.version").unwrap()).unwrap();
     file.write_all_at(text.as_bytes(), 0).unwrap();

@@ -48,11 +48,11 @@ impl Table {
         self.cuts += 1;
         self.bytes[usize::try_from(self.cuts).unwrap() * 50_000] ^= 1;
         let (staging, copy) = (self.cluster.open(1, "staging"), format!("t.draft.{}", self.cuts));
-        let hold =
+        let opened =
             write_patch(&store(&self.cluster, 1), (staging.root(), &copy), former, &self.bytes);
         let expect = staging.root().stat(&name(&copy)).unwrap();
         let (path, copy) = (RelPath::new("table").unwrap(), Some(CutCopy::Staged(name(&copy))));
-        self.cluster.reading = Reading::Patch(hold.version);
+        self.cluster.reading = Reading::Patch(opened.version);
         self.cluster.offer_file(1, self.cuts, OfferedFile::Cut { path, copy }, expect, 3);
         let ticket = Ticket(self.cuts);
         let is_held = |it: &ContentEvent| matches!(it, ContentEvent::Held { ticket: of, .. } if *of == ticket);
