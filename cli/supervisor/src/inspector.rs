@@ -20,7 +20,7 @@ use crate::background::Directory;
 use crate::pausing::{DataPlace, Extent};
 use crate::processes::ProcessStat;
 use crate::signals::start_without_signals;
-use crate::unit::{Members, Unit, stamps};
+use crate::unit::{ServiceUnits, Unit, stamps};
 
 /// The pause between two inspections.
 const EVERY: Duration = Duration::from_secs(2);
@@ -40,7 +40,7 @@ struct Inspection {
     layout: ServiceLayout,
     /// The paths of its data.
     data: Vec<PathBuf>,
-    members: Members,
+    service_units: ServiceUnits,
     lost_aliases: Vec<(String, String)>,
     extent: Extent,
     place: Option<DataPlace>,
@@ -59,7 +59,7 @@ impl Inspector {
             own: unit.name().to_owned(),
             layout: unit.layout().clone(),
             data: unit.data().to_vec(),
-            members: unit.members().clone(),
+            service_units: unit.service_units().clone(),
             lost_aliases: Vec::new(),
             extent: unit.extent(),
             place,
@@ -83,10 +83,10 @@ impl Inspection {
     fn read_units(&mut self) {
         let host = Host::real();
         let named = self.layout.units(&self.own);
-        if let Ok(members) = Members::find(&host, &self.own, &named, &self.data) {
-            self.members = members;
+        if let Ok(service_units) = ServiceUnits::find(&host, &self.own, &named, &self.data) {
+            self.service_units = service_units;
         }
-        self.lost_aliases = self.members.lost_aliases(&host);
+        self.lost_aliases = self.service_units.lost_aliases(&host);
     }
 
     /// Tells the cluster of a finding that was there the last time too, as none during a restart is. Returns the finding.
@@ -129,7 +129,7 @@ impl Inspection {
         }
         let elsewhere = all.iter().map(|it| &it.record).find_map(|other| {
             let (name, turn) = (other.name.as_ref()?, other.running()?);
-            (self.members.required_by.contains(name) && turn.node != node)
+            (self.service_units.required_by.contains(name) && turn.node != node)
                 .then_some((name, &turn.node))
         });
         if let Some((other, there)) = elsewhere.filter(|_| !accepts_other_hosts(&own())) {

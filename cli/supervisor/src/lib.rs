@@ -47,6 +47,6 @@ pub use service::{Service, StopOptions};
 pub use signals::start_without_signals;
 pub use trial::Trial;
 pub use unit::{
-    Member, Members, Role, UnitKiller, UnitRunner, cover_boot, full_name, local_check_failure,
-    local_part_failure, stop_within, uncover, units_naming,
+    Role, ServiceUnit, ServiceUnits, UnitKiller, UnitRunner, cover_boot, full_name,
+    local_check_failure, local_part_failure, stop_within, uncover, units_naming,
 };

@@ -6,9 +6,9 @@ mod course;
 mod definition;
 mod gate;
 mod link;
-mod members;
 mod roster;
 mod runner;
+mod service_units;
 mod sockets;
 mod state;
 mod watch;
@@ -40,10 +40,10 @@ use crate::stop_order::units_around;
 pub use self::definition::units_naming;
 pub(crate) use self::gate::GateSpan;
 pub use self::gate::{cover_boot, uncover};
-pub use self::members::{Member, Members, Role};
 pub(crate) use self::roster::Roster;
 pub use self::roster::UnitKiller;
 pub use self::runner::UnitRunner;
+pub use self::service_units::{Role, ServiceUnit, ServiceUnits};
 pub use self::state::stop_within;
 
 /// The kinds of units that can be started. `systemctl` takes any other name for a service.
@@ -69,7 +69,7 @@ pub(crate) struct Unit {
     layout: ServiceLayout,
     /// The paths of its data.
     data: Vec<PathBuf>,
-    members: Members,
+    service_units: ServiceUnits,
     /// The sockets and paths that were found in use. They stay so, although a standby has stopped them.
     triggers: BTreeSet<String>,
     /// `None` if this process may not configure systemd.
@@ -79,7 +79,7 @@ pub(crate) struct Unit {
     /// The unit or container whose failure has ended the latest run, as a sentence.
     failure: Option<String>,
     read_at: Instant,
-    /// The times of [`WATCHED`] when the members were found.
+    /// The times of [`WATCHED`] when the service units were found.
     stamps: Option<[Option<SystemTime>; 2]>,
 }
 
@@ -92,7 +92,7 @@ impl Unit {
             program: std::env::current_exe().unwrap_or_default().with_file_name("pickbox"),
             layout: ServiceLayout::default(),
             data: Vec::new(),
-            members: Members::default(),
+            service_units: ServiceUnits::default(),
             triggers: BTreeSet::new(),
             gate: None,
             span: GateSpan::Lasting,
@@ -102,7 +102,7 @@ impl Unit {
             stamps: None,
         };
         unit.layout = unit.read_layout();
-        unit.find_members()?;
+        unit.find_units()?;
         Ok(unit)
     }
 
@@ -132,12 +132,12 @@ impl Unit {
         self.gate.is_some().then(|| gate::check_report_of(&self.name))
     }
 
-    pub(crate) fn members(&self) -> &Members {
-        &self.members
+    pub(crate) fn service_units(&self) -> &ServiceUnits {
+        &self.service_units
     }
 
     pub(crate) fn stop_timeout(&self) -> Duration {
-        self.members.stop_timeout()
+        self.service_units.stop_timeout()
     }
 
     /// The next inspection puts another span into effect.
@@ -157,7 +157,7 @@ impl Unit {
         self.gate = Gate::take(&self.name, self.has_packaged_supervisor())?;
         self.refresh()?;
         self.close_roster();
-        start_in_background(&self.members.units(|it| it.role == Role::Timer && it.is_used));
+        start_in_background(&self.service_units.units(|it| it.role == Role::Timer && it.is_used));
         Ok(())
     }
 
@@ -177,22 +177,22 @@ impl Unit {
 
     /// A unit that this host cannot run, and why.
     pub(crate) fn lack(&self) -> Option<(&str, HostTrouble)> {
-        self.members.lack()
+        self.service_units.lack()
     }
 
     fn read_layout(&self) -> ServiceLayout {
         self.note_name().map(|it| ServiceLayout::read(&Host::real(), it)).unwrap_or_default()
     }
 
-    fn find_members(&mut self) -> Result<(), CliError> {
+    fn find_units(&mut self) -> Result<(), CliError> {
         let host = Host::real();
         self.data = self.note_name().map(|it| data_paths(&host, it)).unwrap_or_default();
-        self.members =
-            Members::find(&host, &self.name, &self.layout.units(&self.name), &self.data)?;
-        for trigger in self.members.all.iter_mut().filter(|it| it.role == Role::Trigger) {
+        self.service_units =
+            ServiceUnits::find(&host, &self.name, &self.layout.units(&self.name), &self.data)?;
+        for trigger in self.service_units.all.iter_mut().filter(|it| it.role == Role::Trigger) {
             trigger.is_used |= self.triggers.contains(&trigger.unit);
         }
-        let used = self.members.units(|it| it.role == Role::Trigger && it.is_used);
+        let used = self.service_units.units(|it| it.role == Role::Trigger && it.is_used);
         self.triggers = used.into_iter().map(str::to_owned).collect();
         Ok(())
     }
@@ -202,19 +202,20 @@ impl Unit {
         // A supervisor without a gate comes here every few seconds.
         if stamps != self.stamps || clock::now() >= self.read_at + READ_EVERY {
             self.read_at = clock::now();
-            self.find_members()?;
+            self.find_units()?;
             if let Some(gate) = &mut self.gate {
-                gate.install(&self.members, self.span)?;
+                gate.install(&self.service_units, self.span)?;
             }
             self.stamps = stamps;
         }
-        let units = self.members.stop_order();
+        let units = self.service_units.stop_order();
         let states = UnitState::read_all(&host, &units)?;
         if let Some((unit, _)) = units.iter().zip(states).find(|(_, it)| !it.is_down()) {
             say(format_args!(
                 "pickbox: stopping {unit}, which may only run while this host is the writer."
             ));
-            let dependents: Vec<_> = self.members.dependents.iter().map(String::as_str).collect();
+            let dependents: Vec<_> =
+                self.service_units.dependents.iter().map(String::as_str).collect();
             let before = dependents.iter().zip(UnitState::read_all(&host, &dependents)?);
             let active: Vec<_> =
                 before.filter(|(_, it)| it.is_active()).map(|(it, _)| *it).collect();
@@ -249,8 +250,8 @@ impl Unit {
                 place: folder
                     .filter(|it| it.to_str().is_some())
                     .map(|it| (it.to_owned(), directory)),
-                cgroups: self.members.cgroups(Member::is_stopped),
-                guests: self.members.cgroups(|it| it.role == Role::Guest),
+                cgroups: self.service_units.cgroups(ServiceUnit::is_stopped),
+                guests: self.service_units.cgroups(|it| it.role == Role::Guest),
                 ..Roster::default()
             },
             roster_path: self.roster_path(),
@@ -269,7 +270,7 @@ impl Unit {
     /// Where its processes are while it runs.
     pub(crate) fn extent(&self) -> Extent {
         Extent {
-            cgroups: self.members.cgroups(Member::is_gated),
+            cgroups: self.service_units.cgroups(ServiceUnit::is_gated),
             roster: self.roster_path(),
             has_containers: self.kill.is_some(),
             thaw_script: self.gate.is_some().then(|| gate::thaw_script(&self.name)),
@@ -288,7 +289,7 @@ impl Unit {
     /// The shell command that ends it at once. The first kill does not wait for systemd, and the second one gets what
     /// systemd has restarted before the stop.
     pub(crate) fn kill_script(&self) -> String {
-        let units: Vec<_> = self.members.stop_order().into_iter().map(shell_word).collect();
+        let units: Vec<_> = self.service_units.stop_order().into_iter().map(shell_word).collect();
         let killer = self.roster_path().map_or("false".to_owned(), |path| {
             format!("{} {} {}", shell_path(&self.program), roster::KILLER, shell_path(path))
         });
@@ -305,7 +306,7 @@ impl Unit {
     /// Waits for the effect of the kill script.
     pub(crate) fn confirm_end(&mut self) -> Result<(), CliError> {
         self.failure = self.roster_path().and_then(|it| Roster::read(&it)?.failure);
-        let (host, units) = (Host::real(), self.members.stop_order());
+        let (host, units) = (Host::real(), self.service_units.stop_order());
         if stop_within(&host, &units, STOP_COMMAND_MAX).is_err() {
             let _ = host.systemctl(&[&["kill", "--signal", "KILL", "--"], &*units].concat());
             stop_within(&host, &units, KILLED_MAX)?;

@@ -30,7 +30,7 @@ use pickbox_base::text::output::say;
 use pickbox_support::terminal::shell_path;
 
 use super::definition::Definition;
-use super::members::{Member, Members, Role};
+use super::service_units::{Role, ServiceUnit, ServiceUnits};
 
 /// It has a directory for each unit. With a dash, it would be that of a daemon named `own`.
 const GATES: &str = "/run/pickbox.own";
@@ -119,15 +119,19 @@ impl Gate {
         Ok(())
     }
 
-    /// Gives the members their conditions.
-    pub(super) fn install(&mut self, members: &Members, span: GateSpan) -> Result<(), CliError> {
+    /// Gives the service units their conditions.
+    pub(super) fn install(
+        &mut self,
+        service_units: &ServiceUnits,
+        span: GateSpan,
+    ) -> Result<(), CliError> {
         let host = Host::real();
         let links = if span == GateSpan::Lasting { &LINKS[..] } else { &[ALIVE] };
         let obstacles = links.iter().map(|name| self.at(CLOSED).join(name));
         let conditions: Vec<_> = obstacles.map(|it| format!("!{}", it.display())).collect();
         let text = drop_in_text(&self.unit, &conditions);
         let gated: BTreeSet<_> =
-            members.units(Member::is_gated).into_iter().map(Into::into).collect();
+            service_units.units(ServiceUnit::is_gated).into_iter().map(Into::into).collect();
         for unit in gated.difference(&self.covered) {
             self.remove_off_switches(&host, unit);
         }
@@ -153,7 +157,7 @@ impl Gate {
             // Version 0.5.0 wrote them at any level.
             self.covered.iter().for_each(|it| remove_drop_in(&boot_drop_in(it)));
         } else if self.covers_boot
-            && let Err(error) = cover_boot(&host, &self.unit, members)
+            && let Err(error) = cover_boot(&host, &self.unit, service_units)
         {
             self.covers_boot = false;
             say(format_args!(
@@ -249,18 +253,24 @@ pub fn uncover(host: &Host<'_>, own: &str) -> Result<(), CliError> {
 ///
 /// # Errors
 /// If one cannot be written.
-pub fn cover_boot(host: &Host<'_>, own: &str, members: &Members) -> Result<(), CliError> {
+pub fn cover_boot(
+    host: &Host<'_>,
+    own: &str,
+    service_units: &ServiceUnits,
+) -> Result<(), CliError> {
     let unsupervised = format!("!{}", enablement_of(own).display());
     let open = directory_of(own).join(OPEN);
-    for member in members.all.iter().filter(|it| it.is_gated()) {
-        let conditions = match member.role {
-            Role::Trigger if !member.is_used => continue,
-            _ if member.unit == own || has_alternatives(&member.definition.text(host)) => {
+    for service_unit in service_units.all.iter().filter(|it| it.is_gated()) {
+        let conditions = match service_unit.role {
+            Role::Trigger if !service_unit.is_used => continue,
+            _ if service_unit.unit == own
+                || has_alternatives(&service_unit.definition.text(host)) =>
+            {
                 vec![unsupervised.clone()]
             }
             _ => vec![format!("|{unsupervised}"), format!("|{}", open.display())],
         };
-        let (path, text) = (boot_drop_in(&member.unit), drop_in_text(own, &conditions));
+        let (path, text) = (boot_drop_in(&service_unit.unit), drop_in_text(own, &conditions));
         if !has_text(host, &path, &text) {
             host.write_file(&path, &text)?;
         }
@@ -379,8 +389,8 @@ mod tests {
             for unit in &named {
                 host.write_file(&Path::new("/units").join(unit), text).unwrap();
             }
-            let members = Members::find(&host, OWN, &named, &[]).unwrap();
-            cover_boot(&host, OWN, &members).unwrap();
+            let service_units = ServiceUnits::find(&host, OWN, &named, &[]).unwrap();
+            cover_boot(&host, OWN, &service_units).unwrap();
             let starts = |unit: &String| {
                 let drop_in = host.text(&boot_drop_in(unit).to_string_lossy());
                 would_start(&host, format!("{text}{drop_in}"))

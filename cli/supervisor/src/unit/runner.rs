@@ -17,8 +17,8 @@ use pickbox_support::clock;
 use rustix::process::{Pid, Signal, getppid, kill_process};
 use serde::{Deserialize, Serialize};
 
-use super::members::{Member, Members, Role};
 use super::roster::Roster;
+use super::service_units::{Role, ServiceUnit, ServiceUnits};
 use super::state::{PAUSE_MAX, PAUSE_MIN, UnitState, stop_within};
 use super::watch::Watch;
 use super::{gate, link, stamps};
@@ -78,15 +78,17 @@ impl UnitRunner {
         // Each `systemctl` inherits the mask, so the signals for the group do not end it.
         let signals = SignalInbox::open().and_then(|it| SignalInbox::block().map(|()| it));
         let mut signals = signals.map_err(CliError::local("Cannot receive signals"))?;
-        let members = Members::find(&host, &self.own, &self.named, &self.data)?;
+        let service_units = ServiceUnits::find(&host, &self.own, &self.named, &self.data)?;
         let mut units: Vec<_> = self.triggers.iter().map(String::as_str).collect();
-        units.extend(members.units(|it| it.is_used && it.role != Role::Trigger));
+        units.extend(service_units.units(|it| it.is_used && it.role != Role::Trigger));
         let mut start = None;
         if !units.is_empty() {
             // A failure from an earlier turn would count towards the limit of starts.
-            let _ = host.systemctl(&[&["reset-failed", "--"], &*members.stop_order()].concat());
+            let _ =
+                host.systemctl(&[&["reset-failed", "--"], &*service_units.stop_order()].concat());
         }
-        let mut watch = Watch::new(&host, members.clone(), &self.containers, self.roster.clone());
+        let mut watch =
+            Watch::new(&host, service_units.clone(), &self.containers, self.roster.clone());
         if !units.is_empty() {
             let mut command = program("systemctl");
             command.args(["start", "--"]).args(&units).stdout(io::stderr());
@@ -99,7 +101,7 @@ impl UnitRunner {
             anticipate_stop(supervisor);
         }
         self.stop(&host, &watch)?;
-        Ok(own_end.unwrap_or_else(|| code_of_stop(&host, &watch.members)).into())
+        Ok(own_end.unwrap_or_else(|| code_of_stop(&host, &watch.service_units)).into())
     }
 
     /// Returns the exit code when the service has ended or keeps failing, and `None` after a signal.
@@ -119,9 +121,10 @@ impl UnitRunner {
             }
             let now = Some(stamps());
             if now != known
-                && let Ok(members) = Members::find(host, &self.own, &self.named, &self.data)
+                && let Ok(service_units) =
+                    ServiceUnits::find(host, &self.own, &self.named, &self.data)
             {
-                watch.set_members(members);
+                watch.set_units(service_units);
                 known = now;
             }
             // Until the client has ended, the start may not have reached systemd.
@@ -147,7 +150,7 @@ impl UnitRunner {
                 return Some(end.code);
             }
             if watch.progress.has_started && !std::mem::replace(&mut has_run, true) {
-                revive_dependents(host, &watch.members);
+                revive_dependents(host, &watch.service_units);
             }
             let longest = if watch.is_starting() { PAUSE_MAX } else { ACTIVE_PAUSE_MAX };
             pause = if watch.states == last { (pause * 2).min(longest) } else { PAUSE_MIN };
@@ -157,7 +160,7 @@ impl UnitRunner {
     /// Ends all of the service. The supervisor keeps the time.
     fn stop(&self, host: &Host<'_>, watch: &Watch<'_>) -> Result<(), CliError> {
         let mut units: Vec<_> = self.triggers.iter().map(String::as_str).collect();
-        units.extend(watch.members.stop_order());
+        units.extend(watch.service_units.stop_order());
         stop_within(host, &units, Duration::MAX)?;
         for container in self.containers.iter().filter_map(|it| Container::named(host, it)) {
             // If this fails, its processes are ended below.
@@ -174,8 +177,8 @@ impl UnitRunner {
 }
 
 /// Starts the enabled units that require the service, and could not run without it.
-fn revive_dependents(host: &Host<'_>, members: &Members) {
-    let names = Vec::from_iter(&members.dependents);
+fn revive_dependents(host: &Host<'_>, service_units: &ServiceUnits) {
+    let names = Vec::from_iter(&service_units.dependents);
     for unit in
         host.units(&names, "UnitFileState,ActiveState,BindsTo,Requisite").unwrap_or_default()
     {
@@ -191,8 +194,8 @@ fn revive_dependents(host: &Host<'_>, members: &Members) {
     }
 }
 
-fn code_of_stop(host: &Host<'_>, members: &Members) -> u8 {
-    let units = members.units(Member::is_watched);
+fn code_of_stop(host: &Host<'_>, service_units: &ServiceUnits) -> u8 {
+    let units = service_units.units(ServiceUnit::is_watched);
     let states = UnitState::read_all(host, &units).unwrap_or_default();
     let Some((unit, _)) = units.iter().zip(states).find(|(_, it)| it.has_timed_out()) else {
         return 0;

@@ -10,8 +10,8 @@ use pickbox_support::clock;
 use super::containers::Containers;
 use super::course::{Course, DAEMON_AGE, Duty, PERIOD, RESTARTS_MAX};
 use super::definition::Manner;
-use super::members::{Member, Members, Role};
 use super::roster::Roster;
+use super::service_units::{Role, ServiceUnit, ServiceUnits};
 use super::state::UnitState;
 use crate::engines::Container;
 use crate::machine::{Progress, Time};
@@ -41,7 +41,7 @@ struct Start {
 #[derive(Debug)]
 pub(super) struct Watch<'a> {
     host: &'a Host<'a>,
-    pub(super) members: Members,
+    pub(super) service_units: ServiceUnits,
     named_containers: &'a [String],
     place: Option<DataPlace>,
     pub(super) roster: Roster,
@@ -63,18 +63,18 @@ impl<'a> Watch<'a> {
     /// Begins with the states before the start.
     pub(super) fn new(
         host: &'a Host<'a>,
-        members: Members,
+        service_units: ServiceUnits,
         named_containers: &'a [String],
         roster: Roster,
     ) -> Self {
-        let units = members.units(Member::is_watched);
+        let units = service_units.units(ServiceUnit::is_watched);
         let states = UnitState::read_all(host, &units).unwrap_or_default();
         let courses =
             units.iter().zip(&states).map(|(it, state)| ((*it).to_owned(), Course::after(state)));
         Self {
             host,
             courses: courses.collect(),
-            members,
+            service_units,
             named_containers,
             place: roster.data_place(),
             roster,
@@ -90,10 +90,10 @@ impl<'a> Watch<'a> {
     }
 
     /// Takes up units that were installed or changed meanwhile.
-    pub(super) fn set_members(&mut self, members: Members) {
-        self.roster.cgroups = members.cgroups(Member::is_stopped);
-        self.roster.guests = members.cgroups(|it| it.role == Role::Guest);
-        self.members = members;
+    pub(super) fn set_units(&mut self, service_units: ServiceUnits) {
+        self.roster.cgroups = service_units.cgroups(ServiceUnit::is_stopped);
+        self.roster.guests = service_units.cgroups(|it| it.role == Role::Guest);
+        self.service_units = service_units;
     }
 
     /// Begins or ends maintenance. A part that is still stopped at its end counts as having ended then.
@@ -125,9 +125,9 @@ impl<'a> Watch<'a> {
         let has_lost_container = !self.is_in_maintenance && self.containers.has_lost_one();
         let empty = self.empty_units();
         let watched: Vec<_> =
-            self.members.all.iter().filter(|it| it.is_watched()).cloned().collect();
-        let mut companions = self.members.units(|it| it.role == Role::Timer);
-        companions.extend(self.members.dependents.iter().map(String::as_str));
+            self.service_units.all.iter().filter(|it| it.is_watched()).cloned().collect();
+        let mut companions = self.service_units.units(|it| it.role == Role::Timer);
+        companions.extend(self.service_units.dependents.iter().map(String::as_str));
         let units: Vec<_> = watched.iter().map(|it| &*it.unit).chain(companions.clone()).collect();
         let mut states = UnitState::read_all(self.host, &units)?;
         let others = states.split_off(watched.len().min(states.len()));
@@ -143,15 +143,15 @@ impl<'a> Watch<'a> {
         let is_quiet = is_steady && (0..states.len()).all(is_unchanged);
         let is_alone = watched.len() + self.named_containers.len() == 1;
         let mut end = None;
-        for (member, state) in watched.iter().zip(&states) {
-            let (unit, manner) = (&member.unit, member.definition.manner());
+        for (service_unit, state) in watched.iter().zip(&states) {
+            let (unit, manner) = (&service_unit.unit, service_unit.definition.manner());
             let course = self.courses.entry(unit.clone()).or_insert_with(|| Course::after(state));
             if self.is_in_maintenance {
                 course.excuse_restarts(state);
             }
             course.note(state, now);
-            let is_named = member.role == Role::Named;
-            let duty = Duty { manner, is_named, is_needed: member.is_needed, is_alone };
+            let is_named = service_unit.role == Role::Named;
+            let duty = Duty { manner, is_named, is_needed: service_unit.is_needed, is_alone };
             let may_lose_daemon = is_quiet && state.is_active() && self.containers.is_empty();
             let (why, code) = if course.keeps_failing() {
                 let seconds = PERIOD.as_secs();
@@ -160,7 +160,7 @@ impl<'a> Watch<'a> {
                 );
                 (why, course.failure.unwrap_or(1))
             } else if let Some(code) = started.and_then(|it| course.end(duty, state, it)) {
-                (end_words(self.host, member, state), code)
+                (end_words(self.host, service_unit, state), code)
             } else if let Some(has_process) =
                 empty.get(unit).map(|it| !it).filter(|_| may_lose_daemon)
                 && course.has_lost_daemon(manner, has_process, now)
@@ -210,14 +210,14 @@ impl<'a> Watch<'a> {
     fn empty_units(&mut self) -> BTreeMap<String, bool> {
         self.witnesses.retain(|_, it| it.is_alive());
         let mut empty = BTreeMap::new();
-        for Member { unit, definition, .. } in &self.members.all {
+        for ServiceUnit { unit, definition, .. } in &self.service_units.all {
             let is_awaited = |it: &Course| it.awaits_daemon(definition.manner(), self.read_at);
             if !self.courses.get(unit).is_some_and(is_awaited) {
                 continue;
             }
             if !self.witnesses.contains_key(unit) {
                 let extent = Extent {
-                    cgroups: self.members.cgroups(|it| it.unit == *unit),
+                    cgroups: self.service_units.cgroups(|it| it.unit == *unit),
                     ..Extent::default()
                 };
                 let oldest = extent.own_processes(None).into_iter().min_by_key(|it| it.started);
@@ -255,14 +255,15 @@ impl<'a> Watch<'a> {
             return Ok(());
         }
         let done = done.filter(|_| had_none == self.containers.is_empty()).unwrap_or(now);
-        let is_client = |it: &Member| {
+        let is_client = |it: &ServiceUnit| {
             it.is_watched() && it.runs_engine() && it.definition.manner() != Manner::Lingering
         };
-        let patience = match (self.members.all.iter().any(is_client), self.containers.is_empty()) {
-            (false, _) => Duration::ZERO,
-            (true, false) => DAEMON_AGE,
-            (true, true) => PULL_MAX,
-        };
+        let patience =
+            match (self.service_units.all.iter().any(is_client), self.containers.is_empty()) {
+                (false, _) => Duration::ZERO,
+                (true, false) => DAEMON_AGE,
+                (true, true) => PULL_MAX,
+            };
         self.start = (now < done + patience).then_some(Start { began, done: Some(done) });
         Ok(())
     }
@@ -292,12 +293,14 @@ impl<'a> Watch<'a> {
 }
 
 /// Why a unit is down, in words that follow its name.
-fn end_words(host: &Host<'_>, member: &Member, state: &UnitState) -> String {
-    let unit = &member.unit;
+fn end_words(host: &Host<'_>, service_unit: &ServiceUnit, state: &UnitState) -> String {
+    let unit = &service_unit.unit;
     if state.failure().is_some() {
         return format!("has failed. `journalctl -u {unit}` shows why");
     }
-    let required = [member.definition.list("Requires"), member.definition.list("BindsTo")].concat();
+    let required =
+        [service_unit.definition.list("Requires"), service_unit.definition.list("BindsTo")]
+            .concat();
     let required = host.units(&required, "ActiveState").unwrap_or_default();
     match required.iter().find(|it| it.get("ActiveState") == "failed").map(|it| it.get("Id")) {
         Some(other) => {

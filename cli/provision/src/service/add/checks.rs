@@ -11,7 +11,7 @@ use pickbox_base::files;
 use pickbox_base::installed::service_layout::{DataMount, ServiceLayout};
 use pickbox_client::physical;
 use pickbox_setup::for_services::check_data_directory;
-use pickbox_supervisor::Member;
+use pickbox_supervisor::ServiceUnit;
 use pickbox_supervisor::addresses::link_warnings;
 use pickbox_supervisor::engines::Container;
 use pickbox_support::terminal::shell_path;
@@ -44,7 +44,7 @@ impl Addition {
         self.check_role()?;
         self.check_named_things()?;
         self.reach_plan = self.check_reach()?;
-        let mut warnings = separate_services(&self.note.units.name, &self.members);
+        let mut warnings = separate_services(&self.note.units.name, &self.service_units);
         warnings.extend(link_warnings(&self.reach().addresses));
         if self.note.stage != Stage::Planned && self.known.is_none() {
             return Ok(warnings);
@@ -153,7 +153,7 @@ impl Addition {
                     ));
                 }
                 // A unit may create it.
-                None if !self.members.all.iter().any(Member::runs_engine) => {
+                None if !self.service_units.all.iter().any(ServiceUnit::runs_engine) => {
                     return refuse(format!(
                         "Neither Podman nor Docker has a container {name}. Create it on this host first."
                     ));

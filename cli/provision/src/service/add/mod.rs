@@ -27,7 +27,7 @@ use pickbox_base::steps::Transcript;
 use pickbox_base::text::{duration, subject};
 use pickbox_client::SharedFlags;
 use pickbox_setup::NodeService;
-use pickbox_supervisor::Members;
+use pickbox_supervisor::ServiceUnits;
 use pickbox_supervisor::addresses::ServiceAddress;
 use pickbox_supervisor::flags::{check_command, checked_ttl, max_pause};
 use pickbox_supervisor::settings::Comparison;
@@ -147,7 +147,7 @@ struct Addition {
     note: Note,
     /// The note that this host has, until it is replaced by one with another layout.
     known: Option<Note>,
-    members: Members,
+    service_units: ServiceUnits,
     checked: CheckedUnits,
     role: Role,
     /// The text of the supervisor's settings.
@@ -236,7 +236,7 @@ impl Addition {
             note.remember_units(&host)?;
         }
         Ok(Self {
-            members: note.members(&host)?,
+            service_units: note.service_units(&host)?,
             host,
             node,
             daemon,
@@ -289,7 +289,7 @@ impl Addition {
             [
                 steps,
                 self.reach_plan.clone(),
-                surroundings::plan(&self.host, &self.note, &self.members),
+                surroundings::plan(&self.host, &self.note, &self.service_units),
             ]
             .concat(),
         );

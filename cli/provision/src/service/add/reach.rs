@@ -6,7 +6,7 @@ use pickbox_base::exit::CliError;
 use pickbox_base::text::duration::seconds;
 use pickbox_supervisor::addresses::{AddressClaim, link_trouble};
 use pickbox_supervisor::flags::needs_upgrade;
-use pickbox_supervisor::{Member, Trial};
+use pickbox_supervisor::{ServiceUnit, Trial};
 use pickbox_types::level::Level;
 use pickbox_types::services::{ServiceAction, ServiceOrder};
 
@@ -92,7 +92,8 @@ impl Addition {
     }
 
     fn runs_here(&self) -> Result<bool, CliError> {
-        let units = self.host.units(&self.members.units(Member::is_watched), "ActiveState")?;
+        let units =
+            self.host.units(&self.service_units.units(ServiceUnit::is_watched), "ActiveState")?;
         Ok(!units.is_empty() && units.iter().all(|it| it.get("ActiveState") == "active"))
     }
 

@@ -116,7 +116,7 @@ impl SavedService {
     /// Its units on this host, without those that are only there.
     pub(crate) fn units(&self) -> Result<Vec<String>, CliError> {
         let Some(note) = Note::find(&self.name)? else { return Ok(Vec::new()) };
-        let members = note.members(&Host::real())?;
+        let members = note.service_units(&Host::real())?;
         let units = members.units(|it| it.is_used || it.role == pickbox_supervisor::Role::Job);
         Ok(units.into_iter().map(str::to_owned).collect())
     }

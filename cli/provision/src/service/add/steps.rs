@@ -81,7 +81,9 @@ impl Addition {
             Step::Define => "tell the cluster of the settings".to_owned(),
             Step::Halt => format!("stop {name}, and let no host stand by that lacks the new parts"),
             Step::Receive => format!("wait until {} is up to date", self.note.place().display()),
-            Step::Stop => format!("disable and stop {}", stopped_parts(&self.note, &self.members)),
+            Step::Stop => {
+                format!("disable and stop {}", stopped_parts(&self.note, &self.service_units))
+            }
             Step::Divide(it) => {
                 format!("rename the files of {} into {}", it.point.display(), it.place.display())
             }

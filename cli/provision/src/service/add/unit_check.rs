@@ -7,7 +7,7 @@ use pickbox_base::exit::CliError;
 use pickbox_base::installed::service_layout::ServiceLayout;
 use pickbox_base::systemd::UnitProperties;
 use pickbox_client::physical;
-use pickbox_supervisor::{Member, Members};
+use pickbox_supervisor::{ServiceUnit, ServiceUnits};
 
 const PROPERTIES: &str = "LoadState,Transient,Type,RemainAfterExit,RefuseManualStart,RefuseManualStop,DynamicUser,\
                           User,Group,SupplementaryGroups,StateDirectory,ExecStart,RootDirectory,RootImage,BindPaths,\
@@ -30,13 +30,13 @@ impl CheckedUnits {
         awaited: &[PathBuf],
     ) -> Result<Self, CliError> {
         let named = layout.units(own);
-        let members = Members::find(host, own, &named, awaited)?;
-        let runs =
-            members.all.iter().any(Member::keeps_running) || !layout.parts.containers.is_empty();
+        let service_units = ServiceUnits::find(host, own, &named, awaited)?;
+        let runs = service_units.all.iter().any(ServiceUnit::keeps_running)
+            || !layout.parts.containers.is_empty();
         let mut checked = Self::default();
         for (unit, found) in named.iter().zip(host.units(&named, PROPERTIES)?) {
-            let member = members.all.iter().find(|it| it.unit == *unit);
-            let keeper = member.map_or(Ok(None), |it| it.other_service(host, own))?;
+            let service_unit = service_units.all.iter().find(|it| it.unit == *unit);
+            let keeper = service_unit.map_or(Ok(None), |it| it.other_service(host, own))?;
             let why = objection(unit, &found, runs)
                 .or_else(|| {
                     keeper
@@ -47,8 +47,8 @@ impl CheckedUnits {
                 return Err(CliError::Usage(format!("{unit} cannot be added: {why}.")));
             }
         }
-        let with_processes =
-            members.units(|it| it.is_watched() && it.is_used && it.unit.ends_with(".service"));
+        let with_processes = service_units
+            .units(|it| it.is_watched() && it.is_used && it.unit.ends_with(".service"));
         for found in host.units(&with_processes, PROPERTIES)? {
             if found.get("DynamicUser") != "yes" {
                 checked.add(host, &found)?;

@@ -6,7 +6,7 @@ use pickbox_base::exit::CliError;
 use pickbox_base::systemd::OFF_SWITCH;
 use pickbox_base::{Host, files};
 use pickbox_setup::for_services::quoted;
-use pickbox_supervisor::{Member, Members, Role, uncover};
+use pickbox_supervisor::{Role, ServiceUnit, ServiceUnits, uncover};
 use pickbox_support::terminal::shell_word;
 
 use super::note::Note;
@@ -43,8 +43,8 @@ fn delete(host: &Host<'_>, directory: &Path, name: &str) -> Result<(), CliError>
 }
 
 /// The unit whose link from a target lets the plain service run.
-fn main_unit(members: &Members) -> Option<&str> {
-    members.units(|it| it.role == Role::Named).pop()
+fn main_unit(service_units: &ServiceUnits) -> Option<&str> {
+    service_units.units(|it| it.role == Role::Named).pop()
 }
 
 impl Note {
@@ -56,22 +56,26 @@ impl Note {
             let unit = mount.unit(host)?;
             of_supervisor.extend(["Wants=", &unit, "\nAfter=", &unit, "\n"]);
         }
-        let members = self.members(host)?;
-        for member in members.all.iter().filter(|it| it.is_gated() && it.role != Role::Trigger) {
+        let service_units = self.service_units(host)?;
+        for service_unit in
+            service_units.all.iter().filter(|it| it.is_gated() && it.role != Role::Trigger)
+        {
             let mut text = text.clone();
             // systemd forgets a disabled trigger that no unit names, and the supervisor would not find it.
-            for trigger in member.triggers().iter().filter(|it| self.units.sockets.contains(*it)) {
+            for trigger in
+                service_unit.triggers().iter().filter(|it| self.units.sockets.contains(*it))
+            {
                 text.extend(["After=", trigger, "\n"]);
             }
-            host.write_file(&drop_ins(&member.unit).join(DROP_IN), &text)?;
+            host.write_file(&drop_ins(&service_unit.unit).join(DROP_IN), &text)?;
         }
         host.write_file(&drop_ins(&self.units.supervisor()).join(DROP_IN), &of_supervisor)
     }
 
     /// Deletes those drop-in files, and the ones of the supervisor's making.
     pub(crate) fn delete_drop_ins(&self, host: &Host<'_>) -> Result<(), CliError> {
-        let (members, supervisor) = (self.members(host)?, self.units.supervisor());
-        for unit in members.units(Member::is_gated).into_iter().chain([&*supervisor]) {
+        let (service_units, supervisor) = (self.service_units(host)?, self.units.supervisor());
+        for unit in service_units.units(ServiceUnit::is_gated).into_iter().chain([&*supervisor]) {
             delete(host, &drop_ins(unit), DROP_IN)?;
         }
         uncover(host, &self.units.service())?;
@@ -91,22 +95,22 @@ impl Note {
     pub(super) fn write_off_switches(
         &self,
         host: &Host<'_>,
-        members: &Members,
+        service_units: &ServiceUnits,
     ) -> Result<(), CliError> {
-        let main = main_unit(members).map_or_else(|| self.units.service(), str::to_owned);
+        let main = main_unit(service_units).map_or_else(|| self.units.service(), str::to_owned);
         let text = format!(
             "# Written by `pickbox service`: this host lacks the current data of {}. To run it here all the same, enable\n\
              # {main}, or delete {}\n[Unit]\nConditionPathExistsGlob={UNITS}/*.target.wants/{main}\n",
             self.units.name,
             self.off_switch_pattern()
         );
-        let mut gated = members.units(Member::is_gated).into_iter();
+        let mut gated = service_units.units(ServiceUnit::is_gated).into_iter();
         gated.try_for_each(|unit| host.write_file(&drop_ins(unit).join(self.off_switch()), &text))
     }
 
     /// Whether `systemctl enable` makes the link that the off switches look for.
-    pub(super) fn is_switched_by_enabling(host: &Host<'_>, members: &Members) -> bool {
-        let state = main_unit(members).and_then(|it| host.unit(it, "UnitFileState").ok());
+    pub(super) fn is_switched_by_enabling(host: &Host<'_>, service_units: &ServiceUnits) -> bool {
+        let state = main_unit(service_units).and_then(|it| host.unit(it, "UnitFileState").ok());
         state.is_some_and(|it| ["enabled", "disabled", "linked"].contains(&it.get("UnitFileState")))
     }
 

@@ -9,7 +9,7 @@ use pickbox_base::exit::CliError;
 use pickbox_base::files::Directory;
 use pickbox_base::systemd::UnitProperties;
 use pickbox_supervisor::engines::Container;
-use pickbox_supervisor::{Member, Members, Role, cover_boot, stop_within};
+use pickbox_supervisor::{Role, ServiceUnit, ServiceUnits, cover_boot, stop_within};
 use serde::{Deserialize, Serialize};
 
 use super::cannot;
@@ -46,8 +46,8 @@ fn is_enabled(state: &UnitProperties) -> bool {
 }
 
 /// Whether the plain service would start it at a boot. Its parts follow it, and its timers run on every host.
-fn starts_at_boot(member: &Member) -> bool {
-    member.is_used && matches!(member.role, Role::Named | Role::Trigger)
+fn starts_at_boot(service_unit: &ServiceUnit) -> bool {
+    service_unit.is_used && matches!(service_unit.role, Role::Named | Role::Trigger)
 }
 
 /// Whether systemd can load a unit.
@@ -122,14 +122,14 @@ impl Units {
 
 impl Note {
     /// Its units as they are now.
-    pub(crate) fn members(&self, host: &Host<'_>) -> Result<Members, CliError> {
+    pub(crate) fn service_units(&self, host: &Host<'_>) -> Result<ServiceUnits, CliError> {
         let own = self.units.service();
         let data = self.layout.paths(&self.place());
-        let mut members = Members::find(host, &own, &self.layout.units(&own), &data)?;
-        for member in &mut members.all {
-            member.is_used |= self.units.sockets.contains(&member.unit);
+        let mut service_units = ServiceUnits::find(host, &own, &self.layout.units(&own), &data)?;
+        for service_unit in &mut service_units.all {
+            service_unit.is_used |= self.units.sockets.contains(&service_unit.unit);
         }
-        Ok(members)
+        Ok(service_units)
     }
 
     /// Those of its named containers that exist.
@@ -139,13 +139,13 @@ impl Note {
 
     /// Adds what is in use, enabled and active now to what the note remembers.
     pub(crate) fn remember_units(&mut self, host: &Host<'_>) -> Result<(), CliError> {
-        let members = self.members(host)?;
-        let triggers = members.units(|it| it.role == Role::Trigger && it.is_used);
+        let service_units = self.service_units(host)?;
+        let triggers = service_units.units(|it| it.role == Role::Trigger && it.is_used);
         self.units.sockets.extend(triggers.into_iter().map(str::to_owned));
         let name = |it: UnitProperties| it.get("Id").to_owned();
-        let states = host.units(&members.units(starts_at_boot), STATE)?;
+        let states = host.units(&service_units.units(starts_at_boot), STATE)?;
         self.units.enabled.extend(states.into_iter().filter(is_enabled).map(name));
-        let states = host.units(&Vec::from_iter(&members.dependents), STATE)?;
+        let states = host.units(&Vec::from_iter(&service_units.dependents), STATE)?;
         let active = states.into_iter().filter(|it| it.get("ActiveState") == "active");
         self.units.dependents.extend(active.map(name));
         Ok(())
@@ -153,25 +153,31 @@ impl Note {
 
     /// For a host that did not run the plain service: if that ends up here, it has to start at boot.
     pub(crate) fn expect_use(&mut self, host: &Host<'_>) -> Result<(), CliError> {
-        let members = self.members(host)?;
-        self.units.enabled.extend(members.units(starts_at_boot).into_iter().map(str::to_owned));
+        let service_units = self.service_units(host)?;
+        self.units
+            .enabled
+            .extend(service_units.units(starts_at_boot).into_iter().map(str::to_owned));
         Ok(())
     }
 
     /// Keeps the plain service from starting, at a boot or otherwise.
     pub(crate) fn keep_off(&self, host: &Host<'_>) -> Result<(), CliError> {
-        let members = self.members(host)?;
-        self.remove_boot_links(host, &members)?;
-        self.write_off_switches(host, &members)?;
+        let service_units = self.service_units(host)?;
+        self.remove_boot_links(host, &service_units)?;
+        self.write_off_switches(host, &service_units)?;
         host.systemctl(&["daemon-reload"]).map(drop)
     }
 
     /// `systemctl disable` would also remove aliases, the links of other units, and the timers of `Also=`.
-    fn remove_boot_links(&self, host: &Host<'_>, members: &Members) -> Result<(), CliError> {
+    fn remove_boot_links(
+        &self,
+        host: &Host<'_>,
+        service_units: &ServiceUnits,
+    ) -> Result<(), CliError> {
         let is_of_target =
             |it: &String| it.ends_with(".target.wants") || it.ends_with(".target.requires");
         for target in host.names(UNITS).into_iter().filter(is_of_target) {
-            for unit in members.units(starts_at_boot) {
+            for unit in service_units.units(starts_at_boot) {
                 host.remove_file(&Path::new(UNITS).join(&target).join(unit))?;
             }
         }
@@ -179,9 +185,9 @@ impl Note {
     }
 
     pub(crate) fn start_supervisor(&self, host: &Host<'_>) -> Result<(), CliError> {
-        let (members, supervisor) = (self.members(host)?, self.units.supervisor());
-        self.remove_boot_links(host, &members)?;
-        cover_boot(host, &self.units.service(), &members)?;
+        let (service_units, supervisor) = (self.service_units(host)?, self.units.supervisor());
+        self.remove_boot_links(host, &service_units)?;
+        cover_boot(host, &self.units.service(), &service_units)?;
         host.systemctl(&["enable", "--no-reload", &supervisor])?;
         self.delete_off_switches(host)?;
         host.systemctl(&["start", &supervisor]).map(drop)
@@ -195,10 +201,10 @@ impl Note {
 
     /// Stops all units and named containers, and waits for that.
     pub(crate) fn stop(&self, host: &Host<'_>) -> Result<(), CliError> {
-        let members = self.members(host)?;
-        let timers = host.units(&members.units(|it| it.role == Role::Timer), STATE)?;
-        stop_within(host, &members.stop_order(), STOP_MAX)?;
-        for unit in members.stop_order() {
+        let service_units = self.service_units(host)?;
+        let timers = host.units(&service_units.units(|it| it.role == Role::Timer), STATE)?;
+        stop_within(host, &service_units.stop_order(), STOP_MAX)?;
+        for unit in service_units.stop_order() {
             // This fails for a unit that systemd has forgotten already.
             let _ = host.systemctl(&["reset-failed", "--", unit]);
         }
@@ -218,9 +224,10 @@ impl Note {
                 host.systemctl(&["enable", unit.get("Id")])?;
             }
         }
-        let members = self.members(host)?;
-        let is_started = |it: &Member| it.is_used && (it.role != Role::Part || it.is_enabled());
-        let states = host.units(&members.units(is_started), STATE)?;
+        let service_units = self.service_units(host)?;
+        let is_started =
+            |it: &ServiceUnit| it.is_used && (it.role != Role::Part || it.is_enabled());
+        let states = host.units(&service_units.units(is_started), STATE)?;
         // systemd refuses to start the socket of a service that runs.
         let runs = states.iter().any(|it| is_active(it) && it.get("Id").ends_with(".service"));
         let is_due = |it: &&UnitProperties| !(runs && it.get("Id").ends_with(".socket"));
@@ -229,7 +236,7 @@ impl Note {
         }
         self.containers(host).iter().try_for_each(|it| it.start(host))?;
         std::thread::sleep(SETTLING);
-        let states = host.units(&members.units(Member::keeps_running), STATE)?;
+        let states = host.units(&service_units.units(ServiceUnit::keeps_running), STATE)?;
         let ended =
             states.iter().find(|it| it.get("ActiveState") != "active").map(|it| it.get("Id"));
         ended.map_or(Ok(()), |unit| {
@@ -241,13 +248,13 @@ impl Note {
 
     /// The command with which an admin does the same.
     pub(crate) fn start_command(&self, host: &Host<'_>) -> String {
-        let members = self.members(host).unwrap_or_default();
-        let units = members.units(starts_at_boot);
+        let service_units = self.service_units(host).unwrap_or_default();
+        let units = service_units.units(starts_at_boot);
         let lift = format!("rm {} && systemctl daemon-reload", self.off_switch_pattern());
         let start =
             (!units.is_empty()).then(|| format!("systemctl enable --now {}", units.join(" ")));
         match start {
-            Some(start) if Self::is_switched_by_enabling(host, &members) => start,
+            Some(start) if Self::is_switched_by_enabling(host, &service_units) => start,
             Some(start) => format!("{lift} && {start}"),
             None => "start its containers".to_owned(),
         }

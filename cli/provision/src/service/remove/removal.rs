@@ -88,9 +88,11 @@ impl Removal {
             )));
         }
         self.note.remember_units(&self.host)?;
-        let members = self.note.members(&self.host)?;
-        transcript
-            .plan(&format!("Plan to remove {name}"), words::plan(&self.note, &members, course));
+        let service_units = self.note.service_units(&self.host)?;
+        transcript.plan(
+            &format!("Plan to remove {name}"),
+            words::plan(&self.note, &service_units, course),
+        );
         let dismantle = (course != Course::Forget).then_some(Step::Dismantle);
         let steps: Vec<_> = [Step::Release(course, intent)].into_iter().chain(dismantle).collect();
         transcript.carry_out(&mut self, &[steps, vec![Step::Finish(intent)]].concat())

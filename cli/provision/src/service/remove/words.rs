@@ -2,7 +2,7 @@
 
 use pickbox_base::exit::CliError;
 use pickbox_base::installed::service_layout::DataMount;
-use pickbox_supervisor::Members;
+use pickbox_supervisor::ServiceUnits;
 use pickbox_types::services::ServiceOrder;
 
 use super::course::{Contact, Course, Sight};
@@ -53,11 +53,11 @@ pub(super) fn refusal(note: &Note, sight: &Sight) -> CliError {
     ))
 }
 
-pub(super) fn plan(note: &Note, members: &Members, course: Course) -> Vec<String> {
+pub(super) fn plan(note: &Note, service_units: &ServiceUnits, course: Course) -> Vec<String> {
     if course == Course::Forget {
         return vec!["take this host out of the cluster's list".to_owned()];
     }
-    let (units, mut steps) = (stopped_parts(note, members), Vec::new());
+    let (units, mut steps) = (stopped_parts(note, service_units), Vec::new());
     if matches!(course, Course::TakeBack | Course::Seize | Course::Park) {
         steps.push(format!("stop {units}"));
         let copy =

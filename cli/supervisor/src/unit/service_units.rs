@@ -19,16 +19,16 @@ use crate::stop_order::units_around;
 pub enum Role {
     /// The admin has named it.
     Named,
-    /// It has `PartOf=` another member, or a named socket starts it.
+    /// It has `PartOf=` another service unit, or a named socket starts it.
     Part,
-    /// Only members start it, with `Wants=` or `Requires=`, and it keeps running and names the data in its settings. It
+    /// Only service units start it, with `Wants=` or `Requires=`, and it keeps running and names the data in its settings. It
     /// is paused and ends with the service. systemd decides what its failure means.
     PulledIn,
-    /// A socket or a path that starts a member. It is active only on the writer.
+    /// A socket or a path that starts a service unit. It is active only on the writer.
     Trigger,
-    /// A member that a timer or a path starts.
+    /// A service unit that a timer or a path starts.
     Job,
-    /// A timer starts it, and it requires a member. It runs only on the writer, but Pickbox never ends it.
+    /// A timer starts it, and it requires a service unit. It runs only on the writer, but Pickbox never ends it.
     Guest,
     /// It starts a job. It runs on all hosts, so that none takes a run that it has missed for overdue.
     Timer,
@@ -36,7 +36,7 @@ pub enum Role {
 
 /// A unit of a service.
 #[derive(Clone, Debug)]
-pub struct Member {
+pub struct ServiceUnit {
     /// Its name, with its kind.
     pub unit: String,
     /// Why it belongs to the service.
@@ -50,20 +50,20 @@ pub struct Member {
 
 /// All units of a service.
 #[derive(Clone, Debug, Default)]
-pub struct Members {
+pub struct ServiceUnits {
     /// In the order in which they start.
-    pub all: Vec<Member>,
+    pub all: Vec<ServiceUnit>,
     /// The other services and sockets that systemd stops with them.
     pub dependents: BTreeSet<String>,
-    /// The other services of systemd that a member starts, and that go on running without it.
+    /// The other services of systemd that a service unit starts, and that go on running without it.
     pub neighbours: BTreeSet<String>,
-    /// The other services of Pickbox that require or want a member.
+    /// The other services of Pickbox that require or want a service unit.
     pub required_by: BTreeSet<String>,
-    /// The other services of Pickbox that a member requires or wants.
+    /// The other services of Pickbox that a service unit requires or wants.
     pub requires: BTreeSet<String>,
 }
 
-impl Member {
+impl ServiceUnit {
     /// Whether only the writer may start it.
     #[must_use]
     pub fn is_gated(&self) -> bool {
@@ -117,13 +117,14 @@ impl Member {
         let Some(keeper) = other_service(host, &self.definition, own) else { return Ok(None) };
         let keeper_unit = format!("{keeper}.service");
         let named = ServiceLayout::read(host, &keeper).units(&keeper_unit);
-        let members = Members::find(host, &keeper_unit, &named, &data_paths(host, &keeper))?;
-        let pulled_in = members.units(|member| member.role == Role::PulledIn);
+        let service_units =
+            ServiceUnits::find(host, &keeper_unit, &named, &data_paths(host, &keeper))?;
+        let pulled_in = service_units.units(|service_unit| service_unit.role == Role::PulledIn);
         Ok((!pulled_in.contains(&self.unit.as_str())).then_some(keeper))
     }
 }
 
-/// The search for the members of one service.
+/// The search for the service units of one service.
 struct Search<'a> {
     host: &'a Host<'a>,
     own: &'a str,
@@ -156,7 +157,7 @@ impl Search<'_> {
         unit.is_loaded() && other_service(self.host, unit, self.own).is_none()
     }
 
-    /// Adds the parts of the members, what triggers them and what they trigger, until nothing is new.
+    /// Adds the parts of the service units, what triggers them and what they trigger, until nothing is new.
     fn close(&mut self) -> Result<(), CliError> {
         loop {
             let mut new = self.read(self.related(&["ConsistsOf", "TriggeredBy", "Triggers"]))?;
@@ -168,13 +169,13 @@ impl Search<'_> {
         }
     }
 
-    /// Adds the units that run only for the members and use the `data`. Returns the others that the members start.
+    /// Adds the units that run only for the service units and use the `data`. Returns the others that the service units start.
     fn pull_in(&mut self, data: &[PathBuf]) -> Result<Vec<Definition>, CliError> {
         loop {
             let started =
                 self.read(self.related(&PULLS_IN).filter(|it| it.ends_with(".service")))?;
             let (new, others): (Vec<_>, Vec<_>) =
-                started.into_iter().partition(|it| self.works_for_members(it, data));
+                started.into_iter().partition(|it| self.works_for_service(it, data));
             if new.is_empty() {
                 return Ok(others);
             }
@@ -183,7 +184,7 @@ impl Search<'_> {
         }
     }
 
-    fn works_for_members(&self, unit: &Definition, data: &[PathBuf]) -> bool {
+    fn works_for_service(&self, unit: &Definition, data: &[PathBuf]) -> bool {
         // A unit that only prepares something may undo that when it is stopped, as by unmounting a disk.
         let keeps_running = !matches!(unit.manner(), Manner::Step | Manner::Lingering);
         // A unit that anything else starts may have work to do on a standby.
@@ -191,7 +192,7 @@ impl Search<'_> {
         keeps_running && is_exclusive && unit.names_any(data) && self.is_free(unit)
     }
 
-    fn member(&self, unit: &str, role: Role, definition: &Definition) -> Member {
+    fn service_unit(&self, unit: &str, role: Role, definition: &Definition) -> ServiceUnit {
         let mut servers = self.found.values().filter(|(_, it)| !it.is_timed());
         let is_pulled_in = servers.any(|(_, it)| it.pulls_in(unit));
         let is_named = role == Role::Named;
@@ -215,11 +216,17 @@ impl Search<'_> {
             }
         };
         let is_needed = is_named || is_pulled_in;
-        Member { unit: unit.to_owned(), role, is_used, is_needed, definition: definition.clone() }
+        ServiceUnit {
+            unit: unit.to_owned(),
+            role,
+            is_used,
+            is_needed,
+            definition: definition.clone(),
+        }
     }
 }
 
-impl Members {
+impl ServiceUnits {
     /// Finds them from the `named` units. `own` is the unit with the name of the service, which need not exist.
     /// `data` has the paths of its data.
     ///
@@ -242,14 +249,14 @@ impl Members {
             search.found.insert(socket.id().to_owned(), (Role::Part, socket));
         }
         let neighbours = search.pull_in(data)?.iter().map(|it| it.id().to_owned()).collect();
-        let mut members = Self { neighbours, ..Self::default() };
+        let mut service_units = Self { neighbours, ..Self::default() };
         for needed in search.read(search.related(&NEEDS))? {
-            members.requires.extend(other_service(host, &needed, own));
+            service_units.requires.extend(other_service(host, &needed, own));
         }
         // systemd forgets the units of a service that runs elsewhere, so `RequiredBy` would lack them.
         for other in search.read(gate::covered_units(host).into_iter())? {
             if NEEDS.iter().flat_map(|it| other.list(it)).any(|it| search.found.contains_key(&it)) {
-                members.required_by.extend(other_service(host, &other, own));
+                service_units.required_by.extend(other_service(host, &other, own));
             }
         }
         let mut next = search.read(search.related(&STOPS_WITH))?;
@@ -258,22 +265,23 @@ impl Members {
             let mut further = Vec::new();
             for unit in next.into_iter().filter(|it| ["service", "socket"].contains(&it.kind())) {
                 if let Some(service) = other_service(host, &unit, own) {
-                    members.required_by.insert(service);
+                    service_units.required_by.insert(service);
                 } else if is_direct && unit.has_timer() && unit.ends_by_itself() {
                     search.found.insert(unit.id().to_owned(), (Role::Guest, unit));
-                } else if members.dependents.insert(unit.id().to_owned()) {
+                } else if service_units.dependents.insert(unit.id().to_owned()) {
                     further.extend(STOPS_WITH.iter().flat_map(|it| unit.list(it)));
                 }
             }
             (next, is_direct) = (search.read(further.into_iter())?, false);
         }
-        let all = search.found.iter().map(|(unit, (role, it))| search.member(unit, *role, it));
-        members.all = in_order(all.collect());
-        Ok(members)
+        let all =
+            search.found.iter().map(|(unit, (role, it))| search.service_unit(unit, *role, it));
+        service_units.all = in_order(all.collect());
+        Ok(service_units)
     }
 
     /// The names of those that `is_wanted`, in the order in which they start.
-    pub fn units(&self, is_wanted: impl Fn(&Member) -> bool) -> Vec<&str> {
+    pub fn units(&self, is_wanted: impl Fn(&ServiceUnit) -> bool) -> Vec<&str> {
         self.all.iter().filter(|it| is_wanted(it)).map(|it| it.unit.as_str()).collect()
     }
 
@@ -286,7 +294,7 @@ impl Members {
     }
 
     /// The cgroups of those that `is_wanted`.
-    pub(super) fn cgroups(&self, is_wanted: impl Fn(&Member) -> bool) -> Vec<PathBuf> {
+    pub(super) fn cgroups(&self, is_wanted: impl Fn(&ServiceUnit) -> bool) -> Vec<PathBuf> {
         cgroups::of_units(self.all.iter().filter(|it| is_wanted(it)).map(|it| &it.definition))
     }
 
@@ -301,15 +309,15 @@ impl Members {
     /// its unit.
     pub(crate) fn lost_aliases(&self, host: &Host<'_>) -> Vec<(String, String)> {
         let mut lost = Vec::new();
-        for member in self.all.iter().filter(|it| it.role == Role::Named) {
-            let text = member.definition.text(host);
+        for service_unit in self.all.iter().filter(|it| it.role == Role::Named) {
+            let text = service_unit.definition.text(host);
             let aliases = text.lines().filter_map(|it| it.trim().strip_prefix("Alias="));
             let aliases: Vec<_> = aliases.flat_map(str::split_whitespace).collect();
             for alias in host.units(&aliases, "LoadState,RequiredBy,BoundBy").unwrap_or_default() {
                 let is_needed =
                     !alias.get("RequiredBy").is_empty() || !alias.get("BoundBy").is_empty();
                 if alias.get("LoadState") == "not-found" && is_needed {
-                    lost.push((alias.get("Id").to_owned(), member.unit.clone()));
+                    lost.push((alias.get("Id").to_owned(), service_unit.unit.clone()));
                 }
             }
         }
@@ -319,7 +327,7 @@ impl Members {
     /// The first needed unit that cannot run on this host, and why.
     pub(super) fn lack(&self) -> Option<(&str, HostTrouble)> {
         let checked =
-            |it: &&Member| it.is_needed && (it.is_watched() || !it.definition.is_loaded());
+            |it: &&ServiceUnit| it.is_needed && (it.is_watched() || !it.definition.is_loaded());
         self.all.iter().filter(checked).find_map(|it| Some((&*it.unit, it.definition.lack()?)))
     }
 }
@@ -335,11 +343,11 @@ fn other_service(host: &Host<'_>, unit: &Definition, own: &str) -> Option<String
 }
 
 /// Sorts them by `After=`. `systemctl` queues its jobs one by one, and systemd orders only those that it has.
-fn in_order(mut rest: Vec<Member>) -> Vec<Member> {
+fn in_order(mut rest: Vec<ServiceUnit>) -> Vec<ServiceUnit> {
     let mut sorted = Vec::new();
     while !rest.is_empty() {
-        let is_next = |member: &Member| {
-            let after = member.definition.list("After");
+        let is_next = |service_unit: &ServiceUnit| {
+            let after = service_unit.definition.list("After");
             rest.iter().all(|other| !after.contains(&other.unit))
         };
         sorted.push(rest.remove(rest.iter().position(is_next).unwrap_or(0)));
@@ -392,8 +400,8 @@ mod tests {
         units.map(show).collect::<Vec<_>>().join("\n")
     }
 
-    /// The members of a service, on a host that has the services `app` and `shop`.
-    fn members_of(own: &str) -> Members {
+    /// The service units of a service, on a host that has the services `app` and `shop`.
+    fn units_of(own: &str) -> ServiceUnits {
         let root = tempfile::tempdir().unwrap();
         let programs = |_: &str, words: &[&str]| Ok(systemctl(words));
         let host = Host::in_directory(root.path(), &programs);
@@ -402,32 +410,33 @@ mod tests {
         let text = gate::drop_in_text("shop.service", &[]);
         host.write_file(Path::new("/run/shop/pickbox-own.conf"), &text).unwrap();
         host.write_file(&gate::boot_drop_in("shop.service"), &text).unwrap();
-        Members::find(&host, own, &[own.to_owned()], &["/var/lib/shop".into()]).unwrap()
+        ServiceUnits::find(&host, own, &[own.to_owned()], &["/var/lib/shop".into()]).unwrap()
     }
 
     #[test]
     fn a_started_unit_is_a_member_if_it_runs_only_for_the_service_and_uses_the_data() {
-        let members = members_of("shop.service");
-        let pulled_in = members.units(|it| it.role == Role::PulledIn);
+        let service_units = units_of("shop.service");
+        let pulled_in = service_units.units(|it| it.role == Role::PulledIn);
         assert_eq!(pulled_in, ["index.service", "mailer.service", "queue.service"]);
-        assert_eq!(members.stop_order().len(), 4);
-        assert_eq!(members.units(|it| it.is_watched() || it.is_used), ["shop.service"]);
+        assert_eq!(service_units.stop_order().len(), 4);
+        assert_eq!(service_units.units(|it| it.is_watched() || it.is_used), ["shop.service"]);
         assert_eq!(
-            Vec::from_iter(members.neighbours).join(" "),
+            Vec::from_iter(service_units.neighbours).join(" "),
             "app.service cache.service report.service shared.service unlock.service"
         );
     }
 
     #[test]
     fn a_service_that_wants_another_one_depends_on_it() {
-        assert_eq!(Vec::from_iter(members_of("shop.service").requires), ["app"]);
-        assert_eq!(Vec::from_iter(members_of("app.service").required_by), ["shop"]);
+        assert_eq!(Vec::from_iter(units_of("shop.service").requires), ["app"]);
+        assert_eq!(Vec::from_iter(units_of("app.service").required_by), ["shop"]);
     }
 
     #[test]
     fn a_service_has_its_parts_and_triggers_but_no_dependent_and_no_other_service() {
-        let members = members_of("db.service");
-        let found: Vec<_> = members.all.iter().map(|it| (&*it.unit, it.role, it.is_used)).collect();
+        let service_units = units_of("db.service");
+        let found: Vec<_> =
+            service_units.all.iter().map(|it| (&*it.unit, it.role, it.is_used)).collect();
         let expected = [
             ("db@a.service", Role::Part, true),
             ("db.service", Role::Named, true),
@@ -440,10 +449,10 @@ mod tests {
         ];
         assert_eq!(found, expected);
         assert_eq!(
-            members.stop_order().join(" "),
+            service_units.stop_order().join(" "),
             "door.socket shut.socket tidy.service db@off.service db.service db@a.service"
         );
-        assert_eq!(Vec::from_iter(&members.dependents), ["proxy.service", "web.service"]);
-        assert_eq!(Vec::from_iter(&members.required_by), ["app"]);
+        assert_eq!(Vec::from_iter(&service_units.dependents), ["proxy.service", "web.service"]);
+        assert_eq!(Vec::from_iter(&service_units.required_by), ["app"]);
     }
 }
