@@ -137,7 +137,7 @@ impl<'a> GrowingFile<'a> {
 
     pub(crate) fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.offset < self.former_size {
-            self.file.patch_at(bytes, self.offset)?;
+            self.file.update_at(bytes, self.offset)?;
         } else {
             self.file.write_sparse_at(bytes, self.offset)?;
         }

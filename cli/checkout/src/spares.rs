@@ -1,4 +1,4 @@
-//! Keeps the file that a pass has replaced as a *spare*. The next version at its path is patched into it, so a database or
+//! Keeps the file that a pass has replaced as a *spare*. The next version at its path is written into it, so a database or
 //! a growing file costs only the pages that differ.
 
 use std::collections::BTreeMap;
@@ -102,7 +102,7 @@ impl Spares {
             }
             // A power cut must not bring the file back to its path once its bytes are changed.
             parent.sync().ok()?;
-            let file = dir.open_to_patch(&spare.name, size)?;
+            let file = dir.open_to_update(&spare.name, size)?;
             dir.rename_no_replace(&spare.name, staging, name).ok().map(|()| file)
         };
         take().or_else(|| dir.unlink(&spare.name).ok().and(None))

@@ -285,7 +285,7 @@ impl Stager<'_> {
     }
 
     /// Makes a file from the spare of its path. `None` if there is none that can become this version.
-    fn patch_spare(
+    fn reuse_spare(
         &mut self,
         (wanted, entry): NeededFile<'_>,
         write: impl Fn(&mut dyn Supplier, &File) -> Result<bool, CopyFailure>,
@@ -311,7 +311,7 @@ impl Stager<'_> {
             let is_whole = file.stat().is_ok_and(|it| it.size == size)
                 && hash(&file, size, content) == Some(content);
             (name, file, is_whole)
-        } else if let Some((name, file)) = self.patch_spare((wanted, entry), &write)? {
+        } else if let Some((name, file)) = self.reuse_spare((wanted, entry), &write)? {
             (name, file, true)
         } else {
             let name = self.new_name(Some(content));

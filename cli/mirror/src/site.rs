@@ -38,7 +38,7 @@ impl MirrorSite {
         let folder = (reopen_directory(&path).map_err(cannot(&path))?, path.clone());
         let state = (open_directory(&state_path).map_err(cannot(&state_path))?, state_path.clone());
         let directory = KeptDirectory::open(folder, state, rights(mapping), other_files)
-            .map(|it| it.with_spares(pickbox_types::interim::PATCHED_BYTES_MIN))
+            .map(|it| it.with_spares(pickbox_types::interim::SPARE_BYTES_MIN))
             .map_err(|failure| cannot(&state_path)(std::io::Error::other(failure.to_string())))?;
         Ok(Self { path, state_path, work_path: None, directory })
     }

@@ -4,7 +4,7 @@
 //! But the rule by which the history gives them up is known, so they are skipped without asking.
 
 use pickbox_raft_core::ids::Index;
-use pickbox_types::interim::{PATCHED_BYTES_MIN, TIMES_MAX, is_interim};
+use pickbox_types::interim::{SPARE_BYTES_MIN, TIMES_MAX, is_interim};
 use pickbox_types::name::RelPath;
 use pickbox_types::past::{ChangeScope, PastChange};
 use pickbox_types::record::Body;
@@ -95,8 +95,7 @@ fn kept_spans(ends: &[VersionEnd], at: Index, towards: Towards) -> Vec<VersionSp
         };
         let series = ends.iter().take(position + 1).rev().take(TIMES_MAX);
         let times: Vec<_> = series.take_while(|it| it.size > 0).map(|it| it.wall_ms).collect();
-        let is_fleeting =
-            end.is_none() && ends.last().is_some_and(|it| it.size >= PATCHED_BYTES_MIN);
+        let is_fleeting = end.is_none() && ends.last().is_some_and(|it| it.size >= SPARE_BYTES_MIN);
         end.is_none_or(|it| !is_interim(it.size, &times)).then_some(VersionSpan {
             began,
             nearest,

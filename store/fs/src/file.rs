@@ -14,7 +14,7 @@ use pickbox_types::time::Time;
 #[derive(Debug)]
 pub struct File {
     pub(super) handle: FileHandle,
-    /// The bytes at its beginning that [`Self::patch_at`] must not change.
+    /// The bytes at its beginning that [`Self::update_at`] must not change.
     pub(super) fixed_bytes: u64,
 }
 

@@ -140,7 +140,7 @@ pub(crate) struct Partial {
     size: u64,
     reservation: Reservation,
     /// Its directory, if the file had bytes before, most of which are right.
-    patched_in: Option<Dir>,
+    reused_in: Option<Dir>,
     written: u64,
     flushed: u64,
     hasher: Hasher,
@@ -177,7 +177,7 @@ impl Partial {
             file,
             size,
             reservation,
-            patched_in: None,
+            reused_in: None,
             written: 0,
             flushed: 0,
             hasher: hasher_for(key),
@@ -240,7 +240,7 @@ impl Partial {
             file,
             size,
             reservation,
-            patched_in: None,
+            reused_in: None,
             written: 0,
             flushed: 0,
             hasher: hasher_for(key),
@@ -251,14 +251,14 @@ impl Partial {
     pub(crate) fn resume(&mut self, dir: &Dir, name: &Name, file: File) -> Result<(), PullFailure> {
         self.remove(dir);
         dir.rename_no_replace(name, dir, &self.name).map_err(failure)?;
-        (self.file, self.patched_in) = (file, Some(dir.reopen().map_err(failure)?));
+        (self.file, self.reused_in) = (file, Some(dir.reopen().map_err(failure)?));
         self.file.resize(self.size).map_err(errno_failure)?;
         self.reserve()
     }
 
     /// Goes on in a copy, because the content turns out not to begin with the bytes of its spare.
     fn leave_spare(&mut self) -> Result<(), PullFailure> {
-        let dir = self.patched_in.as_ref().ok_or(PullFailure::Disk)?;
+        let dir = self.reused_in.as_ref().ok_or(PullFailure::Disk)?;
         let file = dir.create_anew(&self.name).map_err(failure)?;
         copy(&self.file, &file, self.size).map_err(|error| io_failure(&error))?;
         self.file = file;
@@ -276,8 +276,8 @@ impl Partial {
     }
 
     /// Whether it had other bytes before. Then a power outage could leave a mixture that looks like an edit.
-    pub(crate) fn is_patched(&self) -> bool {
-        self.patched_in.is_some()
+    pub(crate) fn is_reused(&self) -> bool {
+        self.reused_in.is_some()
     }
 
     /// Makes it share the blocks of `source`, if the file system can.
@@ -307,13 +307,13 @@ impl Partial {
         let written = if self.size <= INLINE_BYTES_MAX {
             // Its size is not set ahead, so a hole at its end would be missing.
             self.file.write_all_at(bytes, offset)
-        } else if self.is_patched() {
-            match self.file.patch_at(bytes, offset) {
+        } else if self.is_reused() {
+            match self.file.update_at(bytes, offset) {
                 Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
                     self.leave_spare()?;
-                    self.file.patch_at(bytes, offset)
+                    self.file.update_at(bytes, offset)
                 }
-                patched => patched,
+                updated => updated,
             }
         } else {
             self.file.write_sparse_at(bytes, offset)
@@ -327,8 +327,8 @@ impl Partial {
         super::costs::hashed(bytes);
         self.hasher.update(bytes);
         self.written += u64::try_from(bytes.len()).unwrap_or_default();
-        // The next version of a patched file reads all of it again.
-        if !self.is_patched() && self.written - self.flushed >= page_cache::STEP_BYTES {
+        // The next version of a reused file reads all of it again.
+        if !self.is_reused() && self.written - self.flushed >= page_cache::STEP_BYTES {
             page_cache::drop_behind(&self.file, self.flushed..self.written);
             self.write_behind();
         }
@@ -342,7 +342,7 @@ impl Partial {
 
     /// Has the kernel begin what [`Self::sync`] waits for.
     pub(crate) fn start_sync(&self) {
-        if !self.is_patched() {
+        if !self.is_reused() {
             self.file.write_behind(self.flushed, self.written - self.flushed);
         }
     }

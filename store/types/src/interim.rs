@@ -7,7 +7,7 @@ use crate::content_id::ContentId;
 use crate::name::RelPath;
 
 /// A smaller file is always written whole.
-pub const PATCHED_BYTES_MIN: u64 = 256 * 1024;
+pub const SPARE_BYTES_MIN: u64 = 256 * 1024;
 /// A version that is replaced sooner than this is brief.
 pub const BRIEF_MS: u64 = 60_000;
 /// Of a series of brief versions, the first one in each such period of the clock is kept.
@@ -32,7 +32,7 @@ pub struct InterimVersion {
 /// version before it was.
 #[must_use]
 pub fn is_interim(size: u64, replaced_ms: &[u64]) -> bool {
-    let ([own, former, ..], true) = (replaced_ms, size >= PATCHED_BYTES_MIN) else { return false };
+    let ([own, former, ..], true) = (replaced_ms, size >= SPARE_BYTES_MIN) else { return false };
     let first = usize::try_from(FIRST_BYTES / size).unwrap_or(0).clamp(1, FIRST_VERSIONS_MAX);
     let lives = replaced_ms.iter().zip(replaced_ms.iter().skip(1));
     let brief = lives.take_while(|(ended, began)| ended.abs_diff(**began) < BRIEF_MS).count();
@@ -44,7 +44,7 @@ pub fn is_interim(size: u64, replaced_ms: &[u64]) -> bool {
 /// stays.
 #[must_use]
 pub fn is_interim_under_cuts(size: u64, replaced_ms: &[u64]) -> bool {
-    size >= PATCHED_BYTES_MIN
+    size >= SPARE_BYTES_MIN
         && matches!(replaced_ms, [own, former, ..] if own.abs_diff(*former) < BRIEF_MS)
 }
 

@@ -3,7 +3,7 @@
 
 use pickbox_types::content_id::ContentId;
 use pickbox_types::files::FileQuery;
-use pickbox_types::interim::{PATCHED_BYTES_MIN, TIMES_MAX};
+use pickbox_types::interim::{SPARE_BYTES_MIN, TIMES_MAX};
 use pickbox_types::past::PastQuery;
 use pickbox_types::requests::Query;
 use pickbox_types::snapshots::{SnapshotChange, SnapshotName};
@@ -57,7 +57,7 @@ impl World {
     /// Overwrites the busy file, and lets the daemons work until all hosts have the new version.
     fn spread_busy_version(&mut self, writer: usize) -> Result<ContentId, String> {
         let mut bytes = lock(&self.written).unique_text(writer, true);
-        bytes.extend(vec![b'.'; usize::try_from(PATCHED_BYTES_MIN).unwrap_or(0)]);
+        bytes.extend(vec![b'.'; usize::try_from(SPARE_BYTES_MIN).unwrap_or(0)]);
         let content = self.user_writes_bytes(writer, BUSY_FILE, &bytes)?;
         for _ in 0..ROUNDS_MAX {
             (0..self.hosts.len()).try_for_each(|at| self.round(at, None).map(drop))?;

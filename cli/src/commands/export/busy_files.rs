@@ -10,7 +10,7 @@ use pickbox_checkout::GrowingFile;
 use pickbox_client::NodeClient;
 use pickbox_fs::{File, Folder, free_bytes};
 use pickbox_types::content_id::ContentId;
-use pickbox_types::interim::{BRIEF_MS, PATCHED_BYTES_MIN};
+use pickbox_types::interim::{BRIEF_MS, SPARE_BYTES_MIN};
 use pickbox_types::name::Name;
 use pickbox_types::past::{ChangeOrder, ChangeQuery};
 use pickbox_types::record::Body;
@@ -45,7 +45,7 @@ fn busy_contents(node: &mut NodeClient, top: &PastView) -> BTreeSet<(u64, Conten
             let Some(id) = change.before.map(|it| it.id) else { continue };
             let body = change.after.map(|it| it.body);
             let current = newest.entry(id).or_insert_with(|| body.clone());
-            if let Some(Body::File { size: size @ PATCHED_BYTES_MIN.., content }) = *current
+            if let Some(Body::File { size: size @ SPARE_BYTES_MIN.., content }) = *current
                 && *current != body
             {
                 busy.insert((size, content));

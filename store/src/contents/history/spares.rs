@@ -1,8 +1,8 @@
-//! Gives up the file of an [interim](pickbox_types::interim) version as a *spare*, which is patched into a later version.
+//! Gives up the file of an [interim](pickbox_types::interim) version as a *spare*, which is turned into a later version.
 
 use pickbox_fs::Dir;
 use pickbox_types::content_id::ContentId;
-use pickbox_types::interim::PATCHED_BYTES_MIN;
+use pickbox_types::interim::SPARE_BYTES_MIN;
 use pickbox_types::name::Name;
 
 use super::origin::Suspicion;
@@ -14,7 +14,7 @@ const CANDIDATES_MAX: usize = 256;
 impl Usage {
     /// Notes a new object, which may turn out to be an interim version.
     pub(super) fn note_candidate(&mut self, content: ContentId, size: u64) {
-        if size >= PATCHED_BYTES_MIN {
+        if size >= SPARE_BYTES_MIN {
             self.candidates.truncate(CANDIDATES_MAX - 1);
             self.candidates.push_front((content, size));
         }

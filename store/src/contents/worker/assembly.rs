@@ -144,7 +144,7 @@ impl Assembly {
             let bytes = slice_of(buffer, range.end - range.start);
             let read = self.read_back(bytes, range.start);
             let sender = self.take_unhashed(range.end);
-            if read.is_err() && sender.is_none() && self.partial.is_patched() {
+            if read.is_err() && sender.is_none() && self.partial.is_reused() {
                 // A bad sector of a spare is repaired by writing to it.
                 return Ok(Some((range, None)));
             }

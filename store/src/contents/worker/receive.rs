@@ -207,7 +207,7 @@ impl ContentWorker {
             (Ok(_), Some((expect, durability))) if assembly.rest() == 0 => {
                 let Assembly { partial, chunks, .. } = assembly;
                 let origin = FinishSource::Peers;
-                let durability = if partial.is_patched() { Durability::Synced } else { durability };
+                let durability = if partial.is_reused() { Durability::Synced } else { durability };
                 self.finishing.push(Finishing {
                     key: pull,
                     partial,

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use pickbox_fs::File;
 use pickbox_types::content_id::ContentId;
-use pickbox_types::interim::{InterimVersion, PATCHED_BYTES_MIN};
+use pickbox_types::interim::{InterimVersion, SPARE_BYTES_MIN};
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::zones::Zones;
 
@@ -27,7 +27,7 @@ pub(super) struct Spares {
     paths: HashMap<ContentId, RelPath>,
 }
 
-/// A spare that is ready to be patched.
+/// A spare that is ready to be updated.
 #[derive(Debug)]
 pub(super) struct Spare {
     /// Its name in staging.
@@ -47,7 +47,7 @@ impl ContentWorker {
         buffer: &mut [u8],
     ) -> Option<Spare> {
         let candidates =
-            (size >= PATCHED_BYTES_MIN).then(|| self.parts.history.spare_candidates())?;
+            (size >= SPARE_BYTES_MIN).then(|| self.parts.history.spare_candidates())?;
         self.spares.paths.retain(|known, _| candidates.iter().any(|(it, _)| it == known));
         let name = Name::made(SPARE.to_owned());
         for (content, _) in candidates.into_iter().filter(|(_, other)| is_near(*other, size)) {
@@ -81,9 +81,9 @@ impl ContentWorker {
             let has_left = parent.iter().chain([&**staging]).all(|dir| dir.sync().is_ok());
             let open = || {
                 if is_unread {
-                    staging.open_unread_to_patch(&name)
+                    staging.open_unread_to_update(&name)
                 } else {
-                    staging.open_to_patch(&name, size)
+                    staging.open_to_update(&name, size)
                 }
             };
             if has_left && let Some(file) = open() {

@@ -205,7 +205,7 @@ impl Drafts {
         let Some(draft) = self.all.get_mut(&fill.draft) else {
             return Err(Answer::File(FileAnswer::Not(FileRefusal::NoDraft)));
         };
-        let mut written = draft.file.patch_at(piece, fill.range.offset);
+        let mut written = draft.file.update_at(piece, fill.range.offset);
         if fill.range.is_last() {
             written = written.and_then(|()| Ok(draft.file.resize(fill.range.size)?));
         }

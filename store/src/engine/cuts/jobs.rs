@@ -8,7 +8,6 @@ use crossbeam_channel::{Receiver, bounded};
 use pickbox_fs::{Folder, FolderError};
 use pickbox_types::cuts::WriteAccess;
 use pickbox_types::cuts::growth::SERVICE_BYTES_MAX;
-use pickbox_types::interim::PATCHED_BYTES_MIN;
 use pickbox_types::name::RelPath;
 use pickbox_types::rules::OpenFiles;
 use pickbox_types::service_lag::OPEN_NAMED_MAX;
@@ -34,6 +33,8 @@ const ROUNDS_MAX: u32 = 4;
 const MEMORY_BYTES_MAX: u64 = 16 << 20;
 /// A smaller file is always copied, since that costs less than a spoiled cut.
 const IN_PLACE_BYTES_MIN: u64 = 64 * 1024;
+/// The smallest file that is sent as patches. A smaller one is copied whole for each cut.
+const PATCHED_BYTES_MIN: u64 = 256 * 1024;
 /// A smaller file is copied whole even if it only grows.
 const EXTENDED_BYTES_MIN: u64 = 8 << 20;
 /// For more files, the whole file system is synced.

@@ -9,7 +9,7 @@ use pickbox_types::content_id::ContentId;
 use pickbox_types::files::{FileAnswer, FileQuery, Source, Step};
 use pickbox_types::history_rows::HistoryFilter;
 use pickbox_types::history_status::HistoryStatus;
-use pickbox_types::interim::{PATCHED_BYTES_MIN, TIMES_MAX};
+use pickbox_types::interim::{SPARE_BYTES_MIN, TIMES_MAX};
 use pickbox_types::level::Level;
 use pickbox_types::node_status::NodeStatus;
 use pickbox_types::past::PastQuery;
@@ -106,7 +106,7 @@ fn a_version_of_a_busy_file_that_a_snapshot_has_is_no_spare() {
     let mut fleet = Fleet::with_past(1);
     let (pinned, mut versions) = ([TIMES_MAX, TIMES_MAX + 2], Vec::new());
     for number in 0..TIMES_MAX + 5 {
-        let text = format!("{number:8}").repeat(usize::try_from(PATCHED_BYTES_MIN / 8).unwrap());
+        let text = format!("{number:8}").repeat(usize::try_from(SPARE_BYTES_MIN / 8).unwrap());
         share(&mut fleet, 0, "busy", &text);
         versions.push(id(&text));
         if pinned.contains(&number) {

@@ -12,9 +12,9 @@ use super::file::PAGE_BYTES;
 use super::inherit::is_made_by_kernel;
 use super::{Dir, File, Properties};
 
-/// The mode of a file that was in the folder and is being patched. It differs from that of a new file, so that no later
+/// The mode of a file that was in the folder and is being updated. It differs from that of a new file, so that no later
 /// run uses such a file for another content.
-const PATCHED_MODE: u16 = 0o700;
+const SPARE_MODE: u16 = 0o700;
 
 impl Dir {
     /// Whether this file has no other name, and nothing has it open or mapped.
@@ -30,10 +30,10 @@ impl Dir {
         (file.stat().ok()?.nlink == 1 && file.handle.is_open_only_here()).then_some(file)
     }
 
-    /// Opens an [unshared](Self::is_unshared) file to [patch](File::patch_at) it into a version of this size. It becomes
+    /// Opens an [unshared](Self::is_unshared) file to [update](File::update_at) it into a version of this size. It becomes
     /// private to the daemon, and loses its extended attributes.
     #[must_use]
-    pub fn open_to_patch(&self, name: &Name, size: u64) -> Option<File> {
+    pub fn open_to_update(&self, name: &Name, size: u64) -> Option<File> {
         let file = self.open_unshared(name)?;
         let fixed_bytes = if file.database_header().is_some() { 0 } else { file.stat().ok()?.size };
         if size <= fixed_bytes {
@@ -44,13 +44,13 @@ impl Dir {
 
     /// The same for a file that no program has read. Any of its bytes may change.
     #[must_use]
-    pub fn open_unread_to_patch(&self, name: &Name) -> Option<File> {
+    pub fn open_unread_to_update(&self, name: &Name) -> Option<File> {
         self.make_private(name, &self.open_unshared(name)?, 0)
     }
 
     fn make_private(&self, name: &Name, file: &File, fixed_bytes: u64) -> Option<File> {
         let owner = self.stat_self().ok()?.ids();
-        let own = Properties { owner: Some(owner), mode: PATCHED_MODE, ..Properties::OURS };
+        let own = Properties { owner: Some(owner), mode: SPARE_MODE, ..Properties::OURS };
         file.set_properties(file.stat().ok()?, own).ok()?;
         let listed = super::xattrs::list(&file.handle).ok()?;
         let names = listed.split(|byte| *byte == 0);
@@ -67,7 +67,7 @@ impl File {
     ///
     /// # Errors
     /// As [`Self::write_all_at`]; `PermissionDenied` if that would change bytes that a reader may hold.
-    pub fn patch_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+    pub fn update_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let mut present = vec![0; bytes.len()];
         // What cannot be read is written.
         let known = self.read_some_at(&mut present, offset).unwrap_or(0);
@@ -136,22 +136,22 @@ mod tests {
     }
 
     #[test]
-    fn only_a_file_that_nothing_else_can_see_is_patched() {
+    fn only_a_file_that_nothing_else_can_see_is_updated() {
         let home = tempfile::tempdir().unwrap();
         let (folder, name) = (Folder::open(home.path()).unwrap(), Name::new("f").unwrap());
         let (path, backup) = (home.path().join("f"), home.path().join("backup"));
         fs::write(&path, "old").unwrap();
         setxattr(&path, "user.note", b"old", XattrFlags::empty()).unwrap();
         let reader = fs::File::open(&path).unwrap();
-        assert!(folder.root().open_to_patch(&name, 5).is_none(), "it is open");
+        assert!(folder.root().open_to_update(&name, 5).is_none(), "it is open");
         drop(reader);
         fs::hard_link(&path, &backup).unwrap();
-        assert!(folder.root().open_to_patch(&name, 5).is_none(), "it has a second name");
+        assert!(folder.root().open_to_update(&name, 5).is_none(), "it has a second name");
         fs::remove_file(backup).unwrap();
-        assert!(folder.root().open_to_patch(&name, 3).is_none(), "it would not grow");
-        let file = folder.root().open_to_patch(&name, 5).unwrap();
-        assert!(file.patch_at(b"newer", 0).is_err() && file.patch_at(b"xer", 2).is_err());
-        file.patch_at(b"lder", 1).unwrap();
+        assert!(folder.root().open_to_update(&name, 3).is_none(), "it would not grow");
+        let file = folder.root().open_to_update(&name, 5).unwrap();
+        assert!(file.update_at(b"newer", 0).is_err() && file.update_at(b"xer", 2).is_err());
+        file.update_at(b"lder", 1).unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"older");
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o077, 0);
         assert_eq!(listxattr(&path, &mut [0_u8; 256]), Ok(0));
