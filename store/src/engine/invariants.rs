@@ -107,8 +107,8 @@ impl InvariantCheck {
     }
 
     fn broken_report(&mut self, engine: &Engine) -> Result<Option<String>, Fatal> {
-        let (status, confirmed) =
-            (engine.waiting(usize::MAX)?, std::mem::take(&mut self.confirmed));
+        let status = engine.waiting(usize::MAX)?;
+        let confirmed = std::mem::take(&mut self.confirmed);
         self.needs_tick = false;
         for (item, why) in engine.pending_items(CHECKED_MAX) {
             let line = (item, engine.pending_line(item, &why)?);

@@ -71,7 +71,8 @@ impl Engine {
     /// The attributes of an entry were read.
     pub(super) fn note_service_attributes(
         &mut self,
-        (dir, name): (&Dir, &Name),
+        dir: &Dir,
+        name: &Name,
         kind: Kind,
         unreplicated: &[Vec<u8>],
     ) {
@@ -84,11 +85,11 @@ impl Engine {
     }
 
     /// A symlink was examined. It has no attributes that the log could have, so nothing else reads them.
-    pub(super) fn note_symlink_attributes(&mut self, (dir, name): (&Dir, &Name), stat: &Stat) {
+    pub(super) fn note_symlink_attributes(&mut self, dir: &Dir, name: &Name, stat: &Stat) {
         if self.service_attributes.search.is_searching()
             && let Ok((found, _)) = dir.user_attributes(name, stat)
         {
-            self.note_service_attributes((dir, name), stat.kind, &found.unreplicated());
+            self.note_service_attributes(dir, name, stat.kind, &found.unreplicated());
         }
     }
 

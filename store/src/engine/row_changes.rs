@@ -71,7 +71,8 @@ impl Engine {
         if known == 0 {
             return Ok(());
         }
-        let (row, path) = (self.row(id)?, self.path_of_row(id)?);
+        let row = self.row(id)?;
+        let path = self.path_of_row(id)?;
         let (Some(seen), Some(path)) = (row.and_then(|row| row.seen), path) else { return Ok(()) };
         self.sightings.left_out.moved(&path, None);
         moved_below(&mut self.sightings.open_for_writing, &path, None);

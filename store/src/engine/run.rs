@@ -54,7 +54,8 @@ impl Engine {
     fn run_until_stop(&mut self, channels: &Channels) -> Result<(), Fatal> {
         let start = pickbox_support::clock::now();
         self.ask_to_open();
-        let (mut woken_by, mut deliveries) = (None, Deliveries::default());
+        let mut woken_by = None;
+        let mut deliveries = Deliveries::default();
         let mut contents = ContentEvents::default();
         loop {
             let now = start.elapsed();
@@ -111,7 +112,8 @@ impl Engine {
     }
 
     fn set_time_us(&mut self, now_us: u64) {
-        (self.clock.now_ms, self.clock.now_us) = (now_us / 1_000, now_us);
+        self.clock.now_ms = now_us / 1_000;
+        self.clock.now_us = now_us;
         self.pending.set_time(now_us);
         self.start_lock_clocks();
         self.disk.owners.accounts.set_time(self.clock.now_ms);
@@ -147,7 +149,8 @@ impl Engine {
         contents: &mut ContentEvents,
     ) -> Result<bool, Fatal> {
         // An event that waits for space must not be overtaken, so only the next pass ends a rest.
-        let (mut taken, rested) = (false, self.is_stalled());
+        let mut taken = false;
+        let rested = self.is_stalled();
         // While the disk is full, only clients are served. The log keeps its entries until there is space.
         let tried_max = self.inbound.tried_count() + TRIED_PER_PASS;
         for _ in 0..EVENTS_PER_PASS {
@@ -237,7 +240,8 @@ impl Engine {
     /// Sleeps until the next event or deadline; breaks at the stop. It receives the event, because a wait for
     /// readiness alone spins and yields first, on a core that the other threads of the edit need.
     fn wait(&self, channels: &Channels, sleep: Duration) -> ControlFlow<(), Option<Event>> {
-        let (no_sightings, is_ahead) = (never(), self.is_next_batch_full());
+        let no_sightings = never();
+        let is_ahead = self.is_next_batch_full();
         let sightings =
             if self.reads_sightings() && !is_ahead { &channels.sightings } else { &no_sightings };
         ControlFlow::Continue(select_biased! {
@@ -272,7 +276,8 @@ impl Engine {
             // A proposal must not be out before the note about it.
             return Ok(());
         }
-        let (mut refused, mut unreached) = (Vec::new(), Vec::new());
+        let mut refused = Vec::new();
+        let mut unreached = Vec::new();
         for outgoing in self.out.drain(..) {
             match outgoing {
                 Outgoing::Log(command) => (channels.log)(command),

@@ -33,7 +33,8 @@ pub(super) fn uneven_rows(
     }
     let cores = thread::available_parallelism().map_or(1, NonZero::get);
     let threads = u64::try_from(cores).unwrap_or(1).min(THREADS_MAX);
-    let (share, empty) = (end.div_ceil(threads), &census.clone());
+    let share = end.div_ceil(threads);
+    let empty = &census.clone();
     thread::scope(|scope| {
         let begin = |part: u64| {
             let work = move || {

@@ -64,7 +64,8 @@ impl PatchStore {
         }
         let scratch = self.scratch(&self.dir()?);
         require_room(&scratch.dir, file.sparse_bytes().unwrap_or(size))?;
-        let (target, mut tree) = (scratch.create()?, Tree::default());
+        let target = scratch.create()?;
+        let mut tree = Tree::default();
         let mut writer = PatchWriter::new(&target);
         tree.resize(size);
         each_block(file, size, |number, block| match Leaf::of(block) {
@@ -86,11 +87,13 @@ impl PatchStore {
         blocks: &File,
         (dir, name): (&Dir, &Name),
     ) -> Result<OpenVersion, PatchError> {
-        let (target, mut tree) = (dir.open_ours(name)?, Tree::clone(&*self.tree(former.version)?));
+        let target = dir.open_ours(name)?;
+        let mut tree = Tree::clone(&*self.tree(former.version)?);
         let mut writer = PatchWriter::new(&target);
         tree.resize(*size);
         each_block(blocks, offset_of(numbers.len()), |at, block| {
-            let (number, leaf) = (*numbers.get(at).ok_or(PatchError::Changed)?, Leaf::of(block));
+            let number = *numbers.get(at).ok_or(PatchError::Changed)?;
+            let leaf = Leaf::of(block);
             tree.set(number, leaf);
             writer.push(number, leaf, block)
         })?;

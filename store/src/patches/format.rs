@@ -107,7 +107,8 @@ impl<'a, B: Bytes> PatchReader<'a, B> {
         let mut head = [0; HEADER_BYTES];
         bytes.fill(&mut head, 0)?;
         let StoredHeader { magic, former, version, size, length, .. } = decode(&head)?;
-        let (size, length) = (u64::from_le_bytes(size), u64::from_le_bytes(length));
+        let size = u64::from_le_bytes(size);
+        let length = u64::from_le_bytes(length);
         if magic != MAGIC || !version.is_tree() || size > PATCHED_BYTES_MAX {
             return Err(PatchError::Damaged);
         }
@@ -229,7 +230,8 @@ impl<'a> PatchWriter<'a> {
 /// # Errors
 /// If it is damaged.
 pub fn reread_patch(bytes: &[u8]) -> Result<usize, PatchError> {
-    let (mut reader, mut count) = (PatchReader::open(&bytes)?, 0);
+    let mut reader = PatchReader::open(&bytes)?;
+    let mut count = 0;
     while let Some(frame) = reader.next_frame()? {
         reader.each_block(&frame, |_, _, _| {
             count += 1;

@@ -48,7 +48,8 @@ impl PatchStore {
         needs: &BTreeMap<ContentId, Need>,
         now: Duration,
     ) -> BTreeMap<ContentId, Candidate> {
-        let (mut guard, mut candidates) = (self.state(), BTreeMap::new());
+        let mut guard = self.state();
+        let mut candidates = BTreeMap::new();
         let state = &mut *guard;
         for (version, stored) in
             state.versions.iter_mut().filter(|(it, _)| !state.broken.contains(it))
@@ -64,8 +65,10 @@ impl PatchStore {
             } else if stored.added + Duration::from_mins(1) < now {
                 state.trees.remove(version);
             }
-            let (former, bytes, added, needed) =
-                (stored.former, stored.patch.bytes, stored.added, stored.needed);
+            let former = stored.former;
+            let bytes = stored.patch.bytes;
+            let added = stored.added;
+            let needed = stored.needed;
             candidates.insert(*version, Candidate { former, bytes, need, added, needed });
         }
         candidates
@@ -97,7 +100,8 @@ impl PatchStore {
 
     /// Removes versions, successors first, unless they have been opened, or have got a successor since the decision.
     fn remove(&self, versions: &[ContentId], is_unchanged: impl Fn(&ContentId, Duration) -> bool) {
-        let (mut state, mut removed) = (self.state(), Vec::new());
+        let mut state = self.state();
+        let mut removed = Vec::new();
         let mut successors = state.successors();
         for version in versions {
             let is_free = successors.get(&Some(*version)).is_none_or(Vec::is_empty)

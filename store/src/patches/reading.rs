@@ -99,7 +99,8 @@ impl PatchStore {
     /// Visits these blocks of the first version in a chain, in any order.
     fn read_blocks(
         &self,
-        (chain, tree): (&Chain, &Tree),
+        chain: &Chain,
+        tree: &Tree,
         numbers: Vec<BlockNumber>,
         mut visit: impl FnMut(BlockNumber, Leaf, &Block) -> Result<(), PatchError>,
     ) -> Result<(), PatchError> {
@@ -161,7 +162,7 @@ impl PatchStore {
             numbers.extend(differing_sample(file, &tree, to));
         }
         let mut writer = BlockWriter { file, size: tree.size(), first: 0, run: Vec::new() };
-        self.read_blocks((&chain, &tree), numbers, |number, _, block| writer.push(number, block))?;
+        self.read_blocks(&chain, &tree, numbers, |number, _, block| writer.push(number, block))?;
         writer.flush()
     }
 
@@ -199,7 +200,7 @@ impl PatchStore {
         let stored = chain.iter().map(|(_, patch)| patch.bytes).sum();
         require_room(dir, offset_of(numbers.len()).min(stored))?;
         let mut writer = PatchWriter::new(file);
-        self.read_blocks((&chain, &tree), numbers, |number, leaf, block| {
+        self.read_blocks(&chain, &tree, numbers, |number, leaf, block| {
             writer.push(number, leaf, block)
         })?;
         writer.finish(Header { former: summary.basis, version, size: tree.size() }, self.nonce())
@@ -213,8 +214,10 @@ impl PatchStore {
         former: ContentId,
         later: &[ContentId],
     ) -> Result<bool, PatchError> {
-        let (tree, size) = (self.load(&self.chain(former)?)?, file.stat()?.size);
-        let (mut sizes, mut written) = (vec![tree.size()], BTreeSet::new());
+        let tree = self.load(&self.chain(former)?)?;
+        let size = file.stat()?.size;
+        let mut sizes = vec![tree.size()];
+        let mut written = BTreeSet::new();
         for version in later {
             let link = self.state().versions.get(version).map(|it| (*version, it.patch.clone()));
             self.read_patch(&link.ok_or(PatchError::Lacking)?, |patch| {
@@ -296,7 +299,8 @@ impl PatchStore {
 
 /// Applies the leaves of a patch to the tree of its former version.
 fn follow(tree: &mut Arc<Tree>, file: &File) -> Result<(), PatchError> {
-    let (mut reader, tree) = (PatchReader::open(file)?, Arc::make_mut(tree));
+    let mut reader = PatchReader::open(file)?;
+    let tree = Arc::make_mut(tree);
     tree.resize(reader.header.size);
     while let Some(frame) = reader.next_frame()? {
         frame.entries.into_iter().for_each(|(number, leaf)| tree.set(number, leaf));
@@ -310,7 +314,8 @@ fn differing_sample(file: &File, tree: &Tree, version: ContentId) -> Vec<BlockNu
     let first =
         drawn.checked_rem(tree.blocks().div_ceil(CHECKED_BLOCKS)).unwrap_or(0) * CHECKED_BLOCKS;
     let differs = |number: &BlockNumber| {
-        let (mut block, offset) = ([0; BLOCK_BYTES], offset_of(*number));
+        let mut block = [0; BLOCK_BYTES];
+        let offset = offset_of(*number);
         file.read_exact_at(slice_of(&mut block, tree.size() - offset), offset).is_err()
             || !tree.leaf(*number).matches(&block)
     };

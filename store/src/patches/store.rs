@@ -58,7 +58,8 @@ pub(super) struct Stored {
 
 impl Stored {
     fn new(patch: PatchFile, former: Option<ContentId>, added: Duration) -> Self {
-        let (patch, openers) = (Arc::new(patch), Arc::default());
+        let patch = Arc::new(patch);
+        let openers = Arc::default();
         Self {
             patch,
             former,
@@ -158,7 +159,8 @@ impl State {
     }
 
     pub(super) fn find_broken(&mut self) {
-        let (mut successors, mut next) = (self.successors(), vec![None]);
+        let mut successors = self.successors();
+        let mut next = vec![None];
         self.broken = self.versions.keys().copied().collect();
         while let Some(former) = next.pop() {
             for version in successors.remove(&former).unwrap_or_default() {
@@ -287,7 +289,9 @@ impl PatchStore {
 
     /// The versions that have followed from one.
     pub(crate) fn descendants(&self, version: ContentId) -> Vec<ContentId> {
-        let (mut successors, mut all, mut at) = (self.state().successors(), vec![version], 0);
+        let mut successors = self.state().successors();
+        let mut all = vec![version];
+        let mut at = 0;
         while let Some(next) = all.get(at).copied() {
             all.extend(successors.remove(&Some(next)).unwrap_or_default());
             at += 1;
@@ -363,7 +367,8 @@ impl PatchStore {
         (from, name): (&Dir, &Name),
         header: Header,
     ) -> Result<PatchFile, PatchError> {
-        let (dir, file) = (self.dir()?, from.open_read(name)?);
+        let dir = self.dir()?;
+        let file = from.open_read(name)?;
         let former = header.former.map_or(NOTHING.to_owned(), |it| it.to_string());
         let own = Name::made(format!("{}.{former}.{}", header.version, self.next_serial()));
         let bytes = file.stat()?.size;
@@ -403,7 +408,8 @@ impl PatchStore {
         } else {
             if let Some(broken) = state.versions.remove(&version) {
                 broken.patch.retire();
-                (stored.openers, stored.added) = (broken.openers.clone(), broken.added);
+                stored.openers = broken.openers.clone();
+                stored.added = broken.added;
             }
             state.versions.insert(version, stored);
             if !state.broken.is_empty() {
@@ -420,7 +426,8 @@ impl PatchStore {
         let mut state = self.state();
         let is_sound = state.is_sound(version);
         let stored = state.versions.get_mut(&version).filter(|_| is_sound)?;
-        (stored.needed, stored.is_forgotten) = (self.history.wall(), false);
+        stored.needed = self.history.wall();
+        stored.is_forgotten = false;
         Some(OpenVersion { version, _count: stored.openers.clone() })
     }
 }

@@ -114,7 +114,8 @@ fn choose(entries: &mut [Entry], now: Duration, room: HistorySize) -> HistorySiz
     // It moves in steps, so that each period is merged at once.
     let period = PERIOD_MS / 1_000;
     let dense_since = Duration::from_secs(now.saturating_sub(DENSE).as_secs() / period * period);
-    let (mut of_cuts, mut recent) = (Vec::new(), Vec::new());
+    let mut of_cuts = Vec::new();
+    let mut recent = Vec::new();
     for entry in entries {
         match entry.is.need {
             Need::Required => entry.stays = true,
@@ -151,7 +152,8 @@ fn keep_newest(mut entries: Vec<&mut Entry>, room: HistorySize) -> HistorySize {
 /// stay.
 fn merge_into(entries: &mut [Entry], at: usize) -> Option<(ContentId, Option<ContentId>)> {
     let survivor = entries.get(at)?;
-    let (version, own_bytes) = (survivor.version, survivor.is.bytes);
+    let version = survivor.version;
+    let own_bytes = survivor.is.bytes;
     let before = std::iter::successors(survivor.former, |it| entries.get(*it)?.former);
     let mut run: Vec<_> =
         before.take_while(|it| entries.get(*it).is_some_and(|it| !it.stays)).collect();
@@ -165,7 +167,8 @@ fn merge_into(entries: &mut [Entry], at: usize) -> Option<(ContentId, Option<Con
             let onto = oldest.is.former;
             return Some((version, onto));
         }
-        (oldest.stays, bytes) = (true, bytes - oldest.is.bytes);
+        oldest.stays = true;
+        bytes = bytes - oldest.is.bytes;
         run.pop();
     }
     None

@@ -91,7 +91,8 @@ impl Tree {
 
     pub(super) fn resize(&mut self, size: u64) {
         self.size = size;
-        let (blocks, count) = (self.blocks(), self.blocks().div_ceil(GROUP_BLOCKS));
+        let blocks = self.blocks();
+        let count = self.blocks().div_ceil(GROUP_BLOCKS);
         if count > self.groups.len() {
             let zeros = Group { leaves: Leaves::zeros(), hash: OnceLock::new() };
             self.groups.resize(count, Arc::new(zeros));

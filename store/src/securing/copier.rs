@@ -116,7 +116,8 @@ impl Copier {
     /// Visits the blocks among the first `size` bytes of a file that differ from a tree.
     fn each_changed(
         &mut self,
-        (file, size): (&File, u64),
+        file: &File,
+        size: u64,
         tree: &Tree,
         mut visit: impl FnMut(&mut Self, usize, &[u8]) -> Result<(), Obstacle>,
     ) -> Result<(), Obstacle> {
@@ -130,7 +131,7 @@ impl Copier {
 
     /// Whether a file of the tree's size has its version.
     pub(super) fn equals(&mut self, file: &File, tree: &Tree) -> Result<bool, Obstacle> {
-        match self.each_changed((file, tree.size()), tree, |_, _, _| Err(Obstacle::Changed)) {
+        match self.each_changed(file, tree.size(), tree, |_, _, _| Err(Obstacle::Changed)) {
             Err(Obstacle::Changed) => Ok(false),
             other => other.map(|()| true),
         }
@@ -143,7 +144,9 @@ impl Copier {
         size: u64,
         tree: &Tree,
     ) -> Result<(Vec<usize>, StagedCopy), Obstacle> {
-        let (mut numbers, mut copy, mut piece) = (Vec::new(), self.create()?, Vec::new());
+        let mut numbers = Vec::new();
+        let mut copy = self.create()?;
+        let mut piece = Vec::new();
         let target = copy.open()?;
         let mut append = |copier: &mut Self, piece: &mut Vec<u8>| {
             let bytes = u64::try_from(piece.len()).unwrap_or(u64::MAX);
@@ -153,7 +156,7 @@ impl Copier {
             piece.clear();
             Ok::<_, Obstacle>(())
         };
-        self.each_changed((file, size), tree, |copier, number, block| {
+        self.each_changed(file, size, tree, |copier, number, block| {
             numbers.push(number);
             piece.extend_from_slice(block);
             if piece.len() < PIECE_BYTES { Ok(()) } else { append(copier, &mut piece) }
@@ -224,7 +227,8 @@ impl Copier {
         size: u64,
         range: Range<u64>,
     ) -> Result<(), Obstacle> {
-        let (target, former_size) = (copy.open()?, copy.stat.size);
+        let target = copy.open()?;
+        let former_size = copy.stat.size;
         let more = file.sparse_bytes().unwrap_or(size).saturating_sub(former_size);
         self.take_room(copy, more)?;
         target.resize(size)?;

@@ -195,7 +195,8 @@ impl Securer {
         order: &mut FileOrder,
         source: &Source,
     ) -> Result<Option<Secured>, Obstacle> {
-        let (Source { dir, name, file }, is_paused) = (source, self.round == Round::Pause);
+        let Source { dir, name, file } = source;
+        let is_paused = self.round == Round::Pause;
         if file.database_header().is_some() {
             return if is_paused {
                 self.secure_database(order, source).map(Some)
@@ -204,8 +205,8 @@ impl Securer {
             };
         }
         let stat = file.stat()?;
-        let (trust, has_other_writer) =
-            (self.trust(order, source, &stat)?, order.has_other_writer(file));
+        let trust = self.trust(order, source, &stat)?;
+        let has_other_writer = order.has_other_writer(file);
         let mut secured = Secured {
             stat,
             bytes: SecuredBytes::Expected,
@@ -249,7 +250,8 @@ impl Securer {
             }
             Method::CopyInPause if !is_paused => return Ok(None),
             Method::Extend if has_only_grown && let Some(mut copy) = order.take_copy() => {
-                let (head, end) = (HEAD_BYTES.min(stat.size), copy.stat.size);
+                let head = HEAD_BYTES.min(stat.size);
+                let end = copy.stat.size;
                 self.copier.update(&mut copy, file, stat.size, end..stat.size)?;
                 self.copier.update(&mut copy, file, stat.size, 0..head)?;
                 secured.remainder = Some(Box::new(Remainder::Compare(dir.open_read(name)?, head)));
@@ -263,10 +265,8 @@ impl Securer {
     /// Syncs an open file before the pause where that helps. Afterwards a write through a mapping changes its times, and a
     /// clone has less to wait for.
     fn trust(&self, order: &FileOrder, source: &Source, stat: &Stat) -> Result<Trust, Obstacle> {
-        let (is_racy, is_mapped) = (
-            may_hide_writes(&source.dir, stat),
-            order.open.is_some_and(|it| it.access == WriteAccess::Maps),
-        );
+        let is_racy = may_hide_writes(&source.dir, stat);
+        let is_mapped = order.open.is_some_and(|it| it.access == WriteAccess::Maps);
         let is_large = order.open.is_some() && stat.size > INLINE_BYTES_MAX;
         // A sync does not wait for a write that is under way, whose end raises no event.
         let is_synchronous = order.open.is_none_or(|it| it.io == IoMode::Synchronous);

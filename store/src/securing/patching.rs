@@ -101,7 +101,8 @@ impl Secured {
         let (changed, blocks) = match &self.bytes {
             SecuredBytes::Blocks(both) => &**both,
             SecuredBytes::Copy(copy) => {
-                let (file, size) = (copy.open()?, copy.stat.size);
+                let file = copy.open()?;
+                let size = copy.stat.size;
                 let former = former.map_or_else(|| store.import(&file, size), Ok)?;
                 let (numbers, blocks) =
                     copier.copy_changed(&file, size, &*store.tree(former.version)?)?;

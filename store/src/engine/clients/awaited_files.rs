@@ -34,7 +34,8 @@ impl Engine {
 
     /// Whether a path is a symlink or leads through one, in the log or on this disk. It can then mean any file.
     pub(in crate::engine) fn has_symlink(&self, path: &RelPath) -> Result<bool, Fatal> {
-        let (mut file, mut row) = (Some(FileId::ROOT), Some(LocalId::ROOT));
+        let mut file = Some(FileId::ROOT);
+        let mut row = Some(LocalId::ROOT);
         for name in path.names() {
             file = file.map_or(Ok(None), |parent| self.index.lookup(parent, &name))?;
             if let Some(parent) = row {
@@ -68,7 +69,8 @@ impl Engine {
         below: &RelPath,
         index: Index,
     ) -> Result<Vec<FileId>, Fatal> {
-        let (unplaced, blocked) = (&self.inbound.unplaced, self.inbound.stuck.blocked());
+        let unplaced = &self.inbound.unplaced;
+        let blocked = self.inbound.stuck.blocked();
         let outdated = self.inbound.outdated.all();
         let pending = unplaced.all().len() + outdated.len();
         let mut found = Vec::new();
@@ -101,9 +103,12 @@ impl Engine {
 
     /// The files at, below and above a path, in the log and on this disk; `None` if one of the two has more than `most`.
     fn files_around(&self, below: &RelPath, most: usize) -> Result<Option<Vec<FileId>>, Fatal> {
-        let (index, tables) = (&self.index, self.tables()?);
-        let (mut files, mut rows) = (Vec::new(), Vec::new());
-        let (mut file, mut row) = (Some(FileId::ROOT), Some(LocalId::ROOT));
+        let index = &self.index;
+        let tables = self.tables()?;
+        let mut files = Vec::new();
+        let mut rows = Vec::new();
+        let mut file = Some(FileId::ROOT);
+        let mut row = Some(LocalId::ROOT);
         for name in below.names() {
             files.extend(file);
             rows.extend(row);
@@ -128,7 +133,8 @@ fn subtree<T: Copy, N>(
     most: usize,
     children: impl Fn(T, usize) -> Result<Vec<(N, T)>, Fatal>,
 ) -> Result<Option<Vec<T>>, Fatal> {
-    let (mut all, mut next) = (top.into_iter().collect::<Vec<_>>(), 0);
+    let mut all = top.into_iter().collect::<Vec<_>>();
+    let mut next = 0;
     while let Some(id) = all.get(next).copied() {
         if all.len() > most {
             return Ok(None);

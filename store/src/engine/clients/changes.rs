@@ -108,7 +108,8 @@ impl Engine {
 
     /// Writes new changes into the table, before the index is made durable.
     pub(in crate::engine) fn save_changes(&mut self) -> Result<(), Fatal> {
-        let (new, floor) = (self.clients.changes.unsaved(), self.clients.changes.floor);
+        let new = self.clients.changes.unsaved();
+        let floor = self.clients.changes.floor;
         let upto = self.index.position().index;
         let row = if new.is_empty() { None } else { Some(tables::encode(&new)?) };
         save_changes_of(&self.index, floor, upto, row.as_deref())?;
@@ -134,7 +135,8 @@ impl Engine {
                 self.clients.changes.push(change);
             }
         }
-        (self.clients.changes.saved, self.clients.changes.told) = (applied, applied);
+        self.clients.changes.saved = applied;
+        self.clients.changes.told = applied;
         self.clients.changes.shrink();
         Ok(())
     }

@@ -98,7 +98,8 @@ impl Engine {
     /// that were acknowledged before the request.
     pub(in crate::engine) fn resolve(&mut self, request: Request) -> Result<(), Fatal> {
         let Query::Resolve { path, take, seen } = &request.query else { return Ok(()) };
-        let (take, seen) = (*take, *seen);
+        let take = *take;
+        let seen = *seen;
         match self.conflict_at(path)? {
             Ok((file, copy)) => {
                 let versions = [self.index.record(file)?, self.index.record(copy)?];

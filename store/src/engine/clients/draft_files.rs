@@ -214,7 +214,8 @@ impl Drafts {
             return Err(Answer::NoSpace);
         }
         fill.range.offset += length_of(piece);
-        (draft.size, draft.used_ms) = (fill.range.offset, now_ms);
+        draft.size = fill.range.offset;
+        draft.used_ms = now_ms;
         draft.written = if draft.is_clone { 0 } else { draft.size };
         Ok(())
     }

@@ -66,7 +66,8 @@ impl Circumstances for Engine {
         if let Some(unknown) = self.disk.unnamed.awaited_by(id) {
             return Some(Obstacle::Account(unknown.clone()));
         }
-        let (left_out, open) = (&self.sightings.left_out, &self.sightings.open_for_writing);
+        let left_out = &self.sightings.left_out;
+        let open = &self.sightings.open_for_writing;
         // If the index fails, the next step of the engine fails too.
         if !(left_out.is_empty() && open.is_empty())
             && let Ok(Some(path)) = self.path_of_row(id)
@@ -154,7 +155,8 @@ impl Engine {
         &self,
         index: Index,
     ) -> impl Iterator<Item = (FileId, Explanation)> + '_ {
-        let (unplaced, stuck) = (&self.inbound.unplaced, &self.inbound.stuck);
+        let unplaced = &self.inbound.unplaced;
+        let stuck = &self.inbound.stuck;
         let is_meant =
             move |id: &FileId| unplaced.since_of(*id).is_some_and(|since| since <= index);
         let in_turn =

@@ -135,7 +135,8 @@ impl Engine {
     fn file_entry(&self, found: &PathEntry) -> Entry {
         let PathEntry { record, since, .. } = found;
         let Some(Record { body, attributes, author, .. }) = record else {
-            let (body, author) = (Body::Directory, String::new());
+            let body = Body::Directory;
+            let author = String::new();
             return Entry { version: *since, body, mode: ROOT_MODE, mtime: None, author };
         };
         Entry {

@@ -113,7 +113,8 @@ impl Engine {
     /// Takes the question that the watcher has answered, unless it has to be asked again.
     fn close_question(&mut self, id: u64) -> Result<Option<WatcherQuestion>, Fatal> {
         let Some(question) = self.clients.barriers.flushes.question(id) else { return Ok(None) };
-        let (zone, misses_rules) = (question.zone, self.misses_rules());
+        let zone = question.zone;
+        let misses_rules = self.misses_rules();
         if !misses_rules {
             // It stays out meanwhile, because these steps may ask for looks.
             for below in question.waiting.iter().map(|it| it.below.clone()).collect::<Vec<_>>() {
@@ -242,7 +243,8 @@ impl Engine {
                     flush.items.insert(PendingItem::Row(id));
                 }
             }
-            (flush.question, flush.serial) = (question, serial);
+            flush.question = question;
+            flush.serial = serial;
             self.hurry(&flush.items)?;
         }
         self.clients.barriers.flushes.landing = landing;
@@ -349,7 +351,8 @@ impl Engine {
             lacks_cut = true;
         }
         open.paths.truncate(NAMED_MAX);
-        let (index, held) = (self.index.position().index, self.held_by_name(below)?);
+        let index = self.index.position().index;
+        let held = self.held_by_name(below)?;
         if open.count + held.count + unreadable.count == 0 {
             let fence = self.writers.fence_at(below, Reach::Entry).filter(|_| !below.is_root());
             return Ok(fence.cloned().map_or(Answer::Flushed(index), Answer::Fenced));

@@ -30,7 +30,9 @@ impl Engine {
             return Ok(None);
         }
         let unplaced = self.pending_files(position).map(|(id, _)| id);
-        let (mut paths, mut others, mut has_held) = (BTreeSet::new(), Vec::new(), false);
+        let mut paths = BTreeSet::new();
+        let mut others = Vec::new();
+        let mut has_held = false;
         for id in unplaced.chain(self.inbound.outdated.all().map(|(_, id)| id)) {
             if self.waits_for_unmount(id)? {
                 continue;

@@ -65,7 +65,8 @@ impl HookBoard {
         changes: &RecentChanges,
     ) -> Self {
         let known = |status: HookStatus| {
-            let (name, last) = (status.name.clone(), last_change(&status, changes));
+            let name = status.name.clone();
+            let last = last_change(&status, changes);
             (name, KnownHook::new(HookStatus { state: HookState::Pending, ..status }, 0, last))
         };
         Self { hooks: stored.into_iter().map(known).collect(), removed, ..Self::default() }

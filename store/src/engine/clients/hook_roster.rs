@@ -114,8 +114,9 @@ impl Engine {
     /// Adds the hooks that this host lacks to the reported ones. They are stopped, which clients of all versions
     /// understand. Returns their names, and those of the hooks that are back but have not run yet.
     pub(super) fn add_missing_hooks(&self, shown: &mut Vec<HookStatus>) -> Vec<String> {
-        let (roster, node, mut missing) =
-            (self.index.hook_roster(), self.listed_name(), Vec::new());
+        let roster = self.index.hook_roster();
+        let node = self.listed_name();
+        let mut missing = Vec::new();
         for listed in roster.unreported(node) {
             match shown.binary_search_by(|it| it.name.cmp(&listed.name)) {
                 Ok(at) => {
@@ -139,7 +140,8 @@ impl Engine {
 
     /// Names a hook of this host for which the roster has no room.
     pub(super) fn roster_notice(&self) -> Option<String> {
-        let (roster, node) = (self.index.hook_roster(), self.listed_name());
+        let roster = self.index.hook_roster();
+        let node = self.listed_name();
         let mut unlisted = self
             .clients
             .hooks

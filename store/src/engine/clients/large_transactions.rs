@@ -39,7 +39,8 @@ impl Engine {
             self.drop_contents(&asked);
             return (request.reply)(Answer::Busy);
         }
-        let (mut parts, mut drafts) = (BTreeMap::new(), Vec::new());
+        let mut parts = BTreeMap::new();
+        let mut drafts = Vec::new();
         let asked = asked.map(|content| match content {
             FileContent::Here(new) => Ok(new),
             FileContent::Large(file, attributes) => {
@@ -62,7 +63,8 @@ impl Engine {
 
     fn offer_draft(&mut self, file: StagedFile) -> Ticket {
         let ticket = self.contents.new_ticket();
-        let (peers, quorum) = (self.peers(), self.quorum());
+        let peers = self.peers();
+        let quorum = self.quorum();
         let StagedFile { name, stat: expect } = file;
         let request = OfferRequest {
             ticket,
@@ -171,7 +173,9 @@ impl Engine {
         for (ticket, part) in &mut write.large {
             part.holders.clear();
             self.contents.undecided_offers.retain(|undecided| undecided != ticket);
-            let (ticket, peers, quorum) = (*ticket, self.peers(), self.quorum());
+            let ticket = *ticket;
+            let peers = self.peers();
+            let quorum = self.quorum();
             let regroup = ContentCommand::Regroup { ticket, peers, quorum };
             self.out.push_back(Outgoing::Content(regroup));
         }

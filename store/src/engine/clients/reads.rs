@@ -123,7 +123,8 @@ impl Engine {
             Query::Log(path) => self.versions(path)?,
             Query::Find(content) => self.find(*content)?,
             Query::Cat { path, index, offset } => {
-                let (body, offset) = (self.body_as_of(path, *index)?, *offset);
+                let body = self.body_as_of(path, *index)?;
+                let offset = *offset;
                 return self.cat(request, body, offset);
             }
             Query::Version { path, index, offset } => {

@@ -220,7 +220,8 @@ fn in_effect(touched: &[Touched]) -> Cow<'_, [Touched]> {
             && touch.from.is_some()
             && let Some(former) = passing.take_if(|former| former.path == touch.from)
         {
-            (touch.from, touch.before) = (former.from, former.before);
+            touch.from = former.from;
+            touch.before = former.before;
         }
         all.push(Some(touch));
     }

@@ -36,7 +36,8 @@ impl Engine {
                 return Ok(());
             }
         };
-        let (holder_name, until_ms) = (self.member_name(holder), self.clock.now_ms + ANSWER_MS);
+        let holder_name = self.member_name(holder);
+        let until_ms = self.clock.now_ms + ANSWER_MS;
         let sent = SentDecision { request, holder, holder_name, until_ms };
         let number = self.clients.barriers.decisions.insert(sent);
         self.ask_peer(holder, number, question)

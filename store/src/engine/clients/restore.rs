@@ -50,7 +50,8 @@ impl Engine {
             return Ok(());
         }
         let count = asked.contents().filter(|source| source.is_restored()).count();
-        let (mut contents, mut refusal) = (Vec::new(), None);
+        let mut contents = Vec::new();
+        let mut refusal = None;
         if count > VERSIONS_BACK_MAX {
             refusal = Some(FileRefusal::TooMuch);
         }
@@ -73,7 +74,8 @@ impl Engine {
             return Ok(());
         }
         let size = |at: &usize| found.get(*at).map_or(0, RestoredContent::frame_bytes);
-        let (mut asked, mut paths) = (asked, BTreeSet::new());
+        let mut asked = asked;
+        let mut paths = BTreeSet::new();
         asked.steps = with_attributes(asked.steps, &found);
         // Below level 8 an operation of about the same size stands in for each step that was added.
         let taken = CHANGE_FRAME_BYTES + asked.bytes(size);
@@ -123,7 +125,8 @@ impl Engine {
     ) -> Result<Result<RestoredContent, FileRefusal>, Fatal> {
         Ok(match self.version_named(path, index)? {
             Ok(version) => {
-                let (body, attributes) = (version.body, version.attributes);
+                let body = version.body;
+                let attributes = version.attributes;
                 let new = Incoming { body, attributes, inline: None };
                 Ok(RestoredContent::Version(format!("{path}@{index}"), new))
             }
@@ -315,7 +318,8 @@ impl Engine {
                 && record.body != Body::Directory
                 && is_other(&record.attributes, attributes)
             {
-                let (attributes, keep) = (attributes.clone(), Keep::MTIME);
+                let attributes = attributes.clone();
+                let keep = Keep::MTIME;
                 ops.push(Op::Attributes { id: found.id, attributes, keep });
             }
         }

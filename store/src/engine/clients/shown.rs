@@ -109,7 +109,8 @@ impl Engine {
     /// Tells the log which entries this node has applied and placed, if that has changed.
     pub(in crate::engine) fn report_progress(&mut self) -> Result<(), Fatal> {
         self.review_outdated()?;
-        let (applied, placed) = (self.index.position().index, self.placed_index());
+        let applied = self.index.position().index;
+        let placed = self.placed_index();
         self.inbound.unplaced.floor = placed;
         if self.metrics.reported != (applied, placed) {
             self.metrics.reported = (applied, placed);
@@ -263,7 +264,8 @@ impl Engine {
 
     /// The reason why this folder does not show an entry yet.
     pub(super) fn not_yet_words(&self, goal: &WaitGoal) -> Result<String, Fatal> {
-        let (index, applied) = (goal.index, self.index.position().index);
+        let index = goal.index;
+        let applied = self.index.position().index;
         if applied < index {
             return Ok(format!("{} has only applied changes up to index {applied}", self.name));
         }

@@ -49,12 +49,14 @@ impl Engine {
     pub(in crate::engine) fn store_status(&mut self) -> Result<StoreStatus, Fatal> {
         self.review_outdated()?;
         self.review_mounts()?;
-        let (mut waiting, ignoring) = (self.waiting(NAMED_MAX)?, self.ignore_lines()?);
+        let mut waiting = self.waiting(NAMED_MAX)?;
+        let ignoring = self.ignore_lines()?;
         let mut hook_statuses = self.hook_statuses();
         let missing_hooks = self.add_missing_hooks(&mut hook_statuses);
         let holds = self.holds()?;
         let services = self.service_progress()?;
-        let (mut alarms, busiest) = (self.alarms(), self.busiest_paths()?);
+        let mut alarms = self.alarms();
+        let busiest = self.busiest_paths()?;
         let history_status = self.history_status()?;
         alarms.extend(self.history_alarms(&history_status));
         self.report_files(&mut alarms, &mut waiting)?;
@@ -67,7 +69,8 @@ impl Engine {
         alarms.extend((!self.mounts.hiding().is_empty()).then(|| covered::alarm(&self.name)));
         // There can be many holds, and a report to another node is cut at its end.
         alarms.extend(holds.iter().map(hold_alarm));
-        let (counts, history) = (self.index.counts(), self.disk.history.held());
+        let counts = self.index.counts();
+        let history = self.disk.history.held();
         let notices = self.notices()?;
         let trouble = self.troubles().len();
         let wide = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);

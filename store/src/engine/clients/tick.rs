@@ -7,7 +7,8 @@ use crate::engine::state::Engine;
 impl Engine {
     /// Ends requests that have waited too long, and closes what clients no longer use.
     pub(in crate::engine) fn clients_tick(&mut self) -> Result<(), Fatal> {
-        let (now_ms, applied) = (self.clock.now_ms, self.index.position().index);
+        let now_ms = self.clock.now_ms;
+        let applied = self.index.position().index;
         self.clients.content_reads.close_unused(now_ms);
         self.drafts_tick();
         self.count_locks();

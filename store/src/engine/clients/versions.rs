@@ -31,7 +31,8 @@ impl Engine {
     /// The name of a node, or its number if the log does not know it.
     pub(in crate::engine) fn author_name(&self, node: NodeId) -> String {
         // A founder opens its first run before the log has named any member.
-        let (sessions, members) = (self.index.sessions(), self.index.members());
+        let sessions = self.index.sessions();
+        let members = self.index.members();
         let is_known =
             members.members.iter().any(|member| member.id == node) || sessions.get(node).is_some();
         // `node6` might be the name of another one.
@@ -241,14 +242,17 @@ impl Engine {
         let is_all = rows.len() < ROWS_LOOKED_MAX;
         let mut next = rows.last().map(|row| row.key).filter(|_| !is_all);
         let mut back_to_ms = rows.last().map(|row| row.wall_ms);
-        let (mut versions, mut bytes) = (Vec::new(), 0);
+        let mut versions = Vec::new();
+        let mut bytes = 0;
         for row in rows.into_iter().filter(|row| row.path.is_within(below)) {
-            let (key, wall_ms) = (row.key, row.wall_ms);
+            let key = row.key;
+            let wall_ms = row.wall_ms;
             let target = if let Body::Symlink { target } = &row.body { target.len() } else { 0 };
             bytes += row.path.as_bytes().len() + target;
             versions.push(self.past_version(row)?);
             if versions.len() >= PAGE_MAX || bytes >= PAGE_BYTES_MAX {
-                (next, back_to_ms) = (Some(key), Some(wall_ms));
+                next = Some(key);
+                back_to_ms = Some(wall_ms);
                 break;
             }
         }

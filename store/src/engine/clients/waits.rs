@@ -149,7 +149,8 @@ impl Engine {
                 continue;
             };
             wait.keep_members(&members);
-            let (question, is_late) = (wait.goal.question(), wait.is_late(now_ms));
+            let question = wait.goal.question();
+            let is_late = wait.is_late(now_ms);
             if let Some(id) = wait.silent_peer(now_ms) {
                 let why = format!("{} does not answer", self.member_name(id));
                 self.clients.barriers.waits.end(number, Answer::Unreachable(why));
@@ -170,7 +171,8 @@ impl Engine {
         let Some(wait) = self.clients.barriers.waits.of_clients.get(&number) else {
             return Ok(String::new());
         };
-        let (index, here) = (wait.goal.index, wait.here);
+        let index = wait.goal.index;
+        let here = wait.here;
         let mut parts: Vec<String> = Vec::new();
         for (id, why) in wait.missing() {
             let name = self.member_name(id);

@@ -94,7 +94,8 @@ impl Engine {
             return vec![Alarm::new(ProblemKind::ClocksDiffer, text)];
         }
         let alarm = |(id, ms): (NodeId, i64)| {
-            let (name, which) = (self.member_name(id), if ms > 0 { "ahead" } else { "behind" });
+            let name = self.member_name(id);
+            let which = if ms > 0 { "ahead" } else { "behind" };
             let text = format!(
                 "the clock of {name} is {} {which}: correct it, and enable time synchronization \
                  there (`timedatectl set-ntp true`)",

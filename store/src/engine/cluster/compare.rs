@@ -21,7 +21,8 @@ const OUTVOTED_ROW: &str = "outvoted";
 
 impl Engine {
     fn state_digest(&self) -> StateDigest {
-        let (position, digest) = (self.index.position(), self.index.compared_digest());
+        let position = self.index.position();
+        let digest = self.index.compared_digest();
         StateDigest { level: self.index.level(), position, digest }
     }
 

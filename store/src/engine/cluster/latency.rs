@@ -28,7 +28,8 @@ impl Engine {
 
     /// These rows are in the log.
     pub(in crate::engine) fn follow_landed(&mut self, rows: &[LocalId]) -> Result<(), Fatal> {
-        let (index, peers) = (self.index.position().index, self.peers());
+        let index = self.index.position().index;
+        let peers = self.peers();
         if self.metrics.latency.landed(rows, index, &peers) {
             for peer in peers {
                 self.ask_peer(

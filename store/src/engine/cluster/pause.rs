@@ -138,7 +138,8 @@ impl Engine {
             1..120 => format!("{minutes} min ago"),
             _ => format!("{} h ago", minutes / 60),
         };
-        let (here, there) = (self.pending.active_count(), self.inbound.unplaced.all().len());
+        let here = self.pending.active_count();
+        let there = self.inbound.unplaced.all().len();
         // Versions up to 0.3.0 recognise a paused node by the first word.
         Some(format!(
             "paused {since} on {node}: {why}. Replication is stopped; {here} local changes \

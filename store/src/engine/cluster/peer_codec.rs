@@ -34,7 +34,8 @@ pub fn reread(bytes: &[u8]) -> Option<Vec<u8>> {
 /// Examples of all requests and responses, as nodes send them.
 #[must_use]
 pub fn examples() -> Vec<Vec<u8>> {
-    let (version, number) = (QUESTIONS_VERSION, 7);
+    let version = QUESTIONS_VERSION;
+    let number = 7;
     let index = Index::new(300);
     let path = RelPath::new("docs/a").unwrap_or_default();
     let reasons = vec![

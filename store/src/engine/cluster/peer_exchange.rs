@@ -31,7 +31,8 @@ impl Engine {
         number: u64,
         told: PeerResponse,
     ) -> Result<(), Fatal> {
-        let (version, told) = (QUESTIONS_VERSION, told.bounded());
+        let version = QUESTIONS_VERSION;
+        let told = told.bounded();
         self.send_to_peer(to, &PeerMessage::Tell { version, number, told })
     }
 

@@ -39,7 +39,8 @@ impl Engine {
 
     fn answer_status_requests(&mut self) -> Result<(), Fatal> {
         let mut status = self.store_status()?;
-        let (peers, now_ms) = (self.peers(), self.clock.now_ms);
+        let peers = self.peers();
+        let now_ms = self.clock.now_ms;
         let others: Vec<_> =
             peers.into_iter().map(|id| self.cluster.peer_statuses.neighbour(id, now_ms)).collect();
         status.alarms.extend(self.clock_alarms(&others));

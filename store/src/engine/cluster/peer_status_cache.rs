@@ -170,7 +170,8 @@ impl PeerStatusCache {
     /// Waits no longer for a node that cannot be reached. The next client causes a new request.
     pub(in crate::engine) fn skip_peer(&mut self, peer: NodeId) {
         if let Some(known) = self.known.get_mut(&peer) {
-            (known.asked_ms, known.is_unreachable) = (None, true);
+            known.asked_ms = None;
+            known.is_unreachable = true;
         }
     }
 

@@ -16,7 +16,8 @@ impl Engine {
 
     pub(in crate::engine) fn stalls_tick(&mut self) {
         if self.has_scanned() {
-            let (applied, placed) = (self.index.position().index, self.placed_index());
+            let applied = self.index.position().index;
+            let placed = self.placed_index();
             self.metrics.stalls.sample(applied, placed, self.clock.now_ms);
         }
     }

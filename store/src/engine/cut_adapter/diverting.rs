@@ -297,7 +297,8 @@ impl Engine {
         if self.cuts.to_place.is_empty() || !self.is_live() {
             return;
         }
-        let (inbound, now_ms) = (&self.inbound, self.clock.now_ms);
+        let inbound = &self.inbound;
+        let now_ms = self.clock.now_ms;
         self.cuts.to_place.retain(|file, since_ms| {
             if let None | Some(WaitReason::Content(_)) = inbound.stuck.get(*file) {
                 *since_ms = now_ms;

@@ -66,7 +66,8 @@ impl Engine {
     }
 
     fn offer_cut(&mut self, cut: SealedCut) {
-        let (peers, quorum) = (self.peers(), self.quorum());
+        let peers = self.peers();
+        let quorum = self.quorum();
         self.cuts.sending.begin(cut, |path, file| {
             let ticket = self.contents.new_ticket();
             self.out.push_back(Outgoing::Content(ContentCommand::Offer(OfferRequest {

@@ -84,7 +84,8 @@ impl Engine {
     /// The problem of a rule `open=skip` that cuts override: one that covers a service or names a path in it, or that has
     /// matched an open file of a cut.
     pub(super) fn overridden_rule_alarm(&self) -> Option<Alarm> {
-        let (rules, skip) = (self.index.rules(), Assignment::Open(OpenFiles::Skip));
+        let rules = self.index.rules();
+        let skip = Assignment::Open(OpenFiles::Skip);
         let is_skipped = |path: &RelPath| {
             [true, false].into_iter().any(|is_directory| {
                 rules.policy(path.as_bytes(), is_directory).open == OpenFiles::Skip

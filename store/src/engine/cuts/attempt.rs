@@ -87,7 +87,8 @@ impl Step<'_> {
             }
             Phase::Prepared if service.supervisor.is_ready() => {
                 service.supervisor.answer(PauseAnswer::Pause(attempt.number));
-                (attempt.phase, attempt.may_cover) = (Phase::Pausing, self.cuts.count);
+                attempt.phase = Phase::Pausing;
+                attempt.may_cover = self.cuts.count;
             }
             Phase::Asking | Phase::Prepared | Phase::Pausing | Phase::Resuming => {
                 self.await_supervisor(service)?;
@@ -118,7 +119,8 @@ impl Step<'_> {
             return Ok(());
         };
         directory.send_failure = None;
-        let (now_ms, due_ms) = (self.now_ms, service.pace.next_ms(directory.is_urgent()));
+        let now_ms = self.now_ms;
+        let due_ms = service.pace.next_ms(directory.is_urgent());
         if now_ms < due_ms
             || !self.cuts.has_changes_to_cut(service)
             || !self.may_cut(service)

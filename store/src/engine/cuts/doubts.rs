@@ -99,7 +99,8 @@ impl Step<'_> {
     pub(super) fn review_doubt(
         &self,
         service: &mut ServiceCuts,
-        (path, entry): (&RelPath, &DraftEntry),
+        path: &RelPath,
+        entry: &DraftEntry,
         logged: Option<ContentId>,
     ) -> Result<(), Fatal> {
         let (Some(secured), Some(attempt)) = (entry.secured(), &service.attempt) else {

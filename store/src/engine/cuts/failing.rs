@@ -26,7 +26,8 @@ impl Step<'_> {
         trouble: Trouble,
         covers: u64,
     ) -> Result<(), Fatal> {
-        let (directory, kind) = (service.directory.clone(), trouble.kind);
+        let directory = service.directory.clone();
+        let kind = trouble.kind;
         if let Some(database) = self.sole_database(service)? {
             log::warn!("event=cuts_given_up directory=\"{directory}\" reason={kind:?}");
             service.switch.fall_back(service.pace.fall_back(self.now_ms), database);
@@ -44,7 +45,8 @@ impl Step<'_> {
                 directory.refuse_flushes(covers, kind);
             }
         }
-        (service.trouble, service.is_current) = (Some(trouble), false);
+        service.trouble = Some(trouble);
+        service.is_current = false;
         Ok(())
     }
 

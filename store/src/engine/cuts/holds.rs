@@ -228,7 +228,8 @@ impl Step<'_> {
             .iter()
             .map(|it| it.index)
             .max();
-        let (mut changes, mut origins) = (CutChanges::default(), StepOrigins::default());
+        let mut changes = CutChanges::default();
+        let mut origins = StepOrigins::default();
         for step in &cut.steps {
             let (files::Step::Put { path, .. }
             | files::Step::Remove(path)

@@ -66,11 +66,10 @@ impl Step<'_> {
         work: impl FnOnce(Folder, Copier) -> JobResult + Send + 'static,
     ) -> Result<Job, Interruption> {
         let failed = |error: FolderError| Interruption::File(directory.clone(), error.into());
-        let (folder, staging) = (
-            self.view.folder().reopen().map_err(failed)?,
-            self.view.staging().reopen().map_err(failed)?,
-        );
-        let ((done, result), is_cancelled) = (bounded(1), Arc::<AtomicBool>::default());
+        let folder = self.view.folder().reopen().map_err(failed)?;
+        let staging = self.view.staging().reopen().map_err(failed)?;
+        let (done, result) = bounded(1);
+        let is_cancelled = Arc::<AtomicBool>::default();
         let copier = Copier::new(staging, self.cuts.next_number(), is_cancelled.clone());
         let copier =
             if self.view.holds(Condition::ShortOfSpace) { copier.into_memory() } else { copier };
@@ -83,11 +82,13 @@ impl Step<'_> {
     fn method_for(
         &self,
         service: &ServiceCuts,
-        (path, entry): (&RelPath, &DraftEntry),
+        path: &RelPath,
+        entry: &DraftEntry,
         is_patched: bool,
         cloning: Cloning,
     ) -> Method {
-        let (stat, habits) = (&entry.seen.stat, &service.habits);
+        let stat = &entry.seen.stat;
+        let habits = &service.habits;
         let is_worth_a_risk =
             !is_patched && cloning != Cloning::Preferred && self.now_ms >= habits.careful_until_ms;
         let is_finished = entry.is_new || habits.growing.contains(path) || service.is_at_rest();
@@ -120,7 +121,9 @@ impl Step<'_> {
         path: &RelPath,
         entry: &DraftEntry,
     ) -> Result<Option<PatchStart>, Fatal> {
-        let (stat, index, store) = (&entry.seen.stat, self.view.index(), self.view.patches());
+        let stat = &entry.seen.stat;
+        let index = self.view.index();
+        let store = self.view.patches();
         let least =
             if self.view.folder().is_simulated() { IN_PLACE_BYTES_MIN } else { PATCHED_BYTES_MIN };
         let has_patches = index.rules().has_patches(&service.directory, index.level())
@@ -180,7 +183,7 @@ impl Step<'_> {
                 is_fragmented: service.habits.fragmented.contains(stat.ino),
                 can_compare_in_time,
             });
-            let method = self.method_for(service, (path, entry), patch.is_some(), cloning);
+            let method = self.method_for(service, path, entry, patch.is_some(), cloning);
             if cloning != Cloning::Preferred && matches!(method, Method::Copy | Method::CopyInPause)
             {
                 effort = effort.saturating_add(reading.effort(stat.size));
@@ -243,7 +246,8 @@ impl Step<'_> {
     pub(super) fn finish_draft(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
         let mut paths: Vec<_> =
             service.draft.entries.keys().take(SYNCED_FILES_MAX + 1).cloned().collect();
-        let (mut unfinished, mut outsiders) = (Vec::new(), Vec::new());
+        let mut unfinished = Vec::new();
+        let mut outsiders = Vec::new();
         service.habits.growing.clear();
         for (path, entry) in service.draft.present_mut() {
             let Some(secured) = entry.secured() else { continue };
@@ -276,10 +280,8 @@ impl Step<'_> {
             service.saw_outsider(path, self.now_ms);
         }
         let job = if paths.len() > SYNCED_FILES_MAX { SyncJob::All } else { SyncJob::Files(paths) };
-        let (directory, leftovers) = (
-            service.directory.clone(),
-            service.attempt.as_mut().map(|it| std::mem::take(&mut it.leftovers)),
-        );
+        let directory = service.directory.clone();
+        let leftovers = service.attempt.as_mut().map(|it| std::mem::take(&mut it.leftovers));
         let job = self.start_job(&service.directory, move |folder, mut copier| {
             drop(leftovers);
             let failure = unfinished
@@ -302,7 +304,8 @@ pub(super) fn take_job(
     let is_paused = service.is_paused();
     for (path, mut secured) in result.secured.drain(..) {
         let Some(entry) = service.draft.get_mut(&path) else { continue };
-        let (seen, read) = (entry.seen.stat, secured.stat);
+        let seen = entry.seen.stat;
+        let read = secured.stat;
         if !seen.same_to_ctime(&read) {
             secured.trust = Trust::Nothing;
         }

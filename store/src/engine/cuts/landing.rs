@@ -57,7 +57,8 @@ impl Step<'_> {
         } else {
             service.pace.found_nothing(attempt.began_ms);
         }
-        (service.trouble, service.is_current) = (None, true);
+        service.trouble = None;
+        service.is_current = true;
         attempt.phase = Phase::Landing(Landing {
             index: self.view.index().position().index,
             leaving: draft.entries.keys().cloned().collect(),
@@ -81,7 +82,8 @@ impl Step<'_> {
             }
             return Ok(());
         };
-        let (index, covers) = (*index, *covers);
+        let index = *index;
+        let covers = *covers;
         if let Some(path) = leaving.pop() {
             self.clear_path(service, &path)?;
         } else if let Some((path, entry)) = service.draft.entries.pop_first() {
@@ -95,7 +97,8 @@ impl Step<'_> {
                 })
             }));
         } else {
-            (service.attempt, service.draft) = (None, CutDraft::default());
+            service.attempt = None;
+            service.draft = CutDraft::default();
             if let Some(directory) = self.cuts.directory_of(&service.directory) {
                 directory.covered = covers;
             }
@@ -133,12 +136,10 @@ impl Step<'_> {
         entry: &DraftEntry,
         index: Index,
     ) -> Result<(), Fatal> {
-        let (mut seen, record) = (
-            entry.seen.clone(),
-            self.view.index().record_at(path)?.filter(|it| it.changed <= index),
-        );
+        let mut seen = entry.seen.clone();
+        let record = self.view.index().record_at(path)?.filter(|it| it.changed <= index);
         service.habits.forget_sole_name(path, Some(seen.stat));
-        self.review_doubt(service, (path, entry), content_of(record.as_ref()))?;
+        self.review_doubt(service, path, entry, content_of(record.as_ref()))?;
         let is_logged = entry.has_new_bytes()
             || content_of(record.as_ref()) == entry.origin.as_ref().map(|it| it.content);
         if seen.body.is_none()

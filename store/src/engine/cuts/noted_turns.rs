@@ -36,7 +36,8 @@ pub(in crate::engine) fn forget(index: &IndexDb) -> Result<(), Fatal> {
 /// Whether the last turn has cuts, and it or a turn whose cuts it continues is noted.
 pub(super) fn is_deciding_disk(index: &IndexDb, directory: &RelPath) -> Result<bool, Fatal> {
     let turns = index.services().at(directory).map_or(&[][..], |it| &it.turns);
-    let (noted, node) = (all(index)?, turns.last().map(|it| &it.node));
+    let noted = all(index)?;
+    let node = turns.last().map(|it| &it.node);
     let mut series =
         turns.iter().rev().take_while(|it| it.cuts == CutMode::On && Some(&it.node) == node);
     Ok(series.any(|it| noted.contains(&it.token)))

@@ -144,7 +144,8 @@ impl Step<'_> {
                 return Ok(true);
             };
             let path = &*sealing.last.insert(path.clone());
-            let (record, mut after) = (self.view.index().record_at(path)?, None);
+            let record = self.view.index().record_at(path)?;
+            let mut after = None;
             if let Some(entry) = entry {
                 // A rule may have come after the survey.
                 if self.is_ignored_in_cut(
@@ -187,7 +188,8 @@ impl Step<'_> {
         }
         for path in needed {
             if let Some(entry) = service.draft.get_mut(&path) {
-                (entry.origin, entry.bytes) = (None, DraftBytes::Wanted(None));
+                entry.origin = None;
+                entry.bytes = DraftBytes::Wanted(None);
             }
             service.draft.unmovable.insert(path);
         }
@@ -222,7 +224,8 @@ impl Step<'_> {
                 );
             }
             (Some((SecuredBytes::Patch(made), _)), _) => {
-                let (version, size) = (made.opened.version, made.size);
+                let version = made.opened.version;
+                let size = made.size;
                 if content_of(self.view.index().record_at(path)?.as_ref()) == Some(version) {
                     return Ok(Some(ContentSource::Logged(path.clone())));
                 }
@@ -264,7 +267,8 @@ impl Step<'_> {
 }
 
 fn state_of(entry: &DraftEntry, record: Option<&Record>) -> PathState {
-    let (stat, mut attributes) = (&entry.seen.stat, entry.seen.attributes());
+    let stat = &entry.seen.stat;
+    let mut attributes = entry.seen.attributes();
     let is_directory = stat.kind == Kind::Directory;
     if is_directory {
         attributes.mtime = record

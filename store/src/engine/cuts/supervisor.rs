@@ -86,7 +86,8 @@ impl Supervisor {
             > self.pause_max_ms.saturating_add(SILENCE_MS);
         let is_overdue = is_late && *self.overdue_at.get_or_insert(renewed) != renewed;
         if is_overdue {
-            (self.missed_ms, self.overdue_at) = (None, None);
+            self.missed_ms = None;
+            self.overdue_at = None;
         }
         is_overdue
     }
@@ -107,10 +108,13 @@ impl Supervisor {
 
     fn receive(&mut self, request: Request, report: &PauseReport, now_ms: u64) {
         self.let_run();
-        (self.waiting, self.missed_ms, self.overdue_at) = (Some(request), None, None);
+        self.waiting = Some(request);
+        self.missed_ms = None;
+        self.overdue_at = None;
         match report.message.step {
             PauseStep::Ready { pause_max_ms, .. } => {
-                (self.can_pause, self.ready_ms) = (Some(true), Some(now_ms));
+                self.can_pause = Some(true);
+                self.ready_ms = Some(now_ms);
                 self.pause_max_ms = pause_max_ms;
                 self.set_open(report.open_files());
             }
@@ -152,8 +156,8 @@ impl Step<'_> {
         service: &mut ServiceCuts,
         step: &PauseStep,
     ) -> Result<(), Interruption> {
-        let (current, is_paused) =
-            (service.attempt.as_ref().map(|it| it.number), service.is_paused());
+        let current = service.attempt.as_ref().map(|it| it.number);
+        let is_paused = service.is_paused();
         let is_asked = matches!(service.phase(), Some(Phase::Pausing));
         match *step {
             PauseStep::Paused { number, .. } if is_asked && current == Some(number) => {

@@ -58,8 +58,8 @@ impl Step<'_> {
         if !self.cuts.covers(&service.directory) {
             return Ok(());
         }
-        let (read, has_times) =
-            (std::mem::take(&mut service.habits.mapped), self.view.folder().times_mapped_writes());
+        let read = std::mem::take(&mut service.habits.mapped);
+        let has_times = self.view.folder().times_mapped_writes();
         for path in closed.iter().flat_map(|ino| service.habits.names_of(*ino)) {
             self.mark(path, Suspicion::Closed);
         }
@@ -127,10 +127,8 @@ impl Step<'_> {
         if path.is_root() {
             return if mark.is_tree { self.mark_entries(service, path) } else { Ok(()) };
         }
-        let (row, record) = (
-            self.view.rows().at_path(path)?.map(|(_, row)| row),
-            self.view.index().record_at(path)?,
-        );
+        let row = self.view.rows().at_path(path)?.map(|(_, row)| row);
+        let record = self.view.index().record_at(path)?;
         let known = self.known_for_cut(&service.draft, path)?;
         let sight = match self.find_for_cut(&mut service.draft, path, record.as_ref())? {
             Finding::Exempt => {

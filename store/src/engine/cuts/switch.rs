@@ -115,7 +115,8 @@ impl Switch {
         standing: &Standing,
         is_answered: bool,
     ) -> Option<SwitchOrder> {
-        let (wanted, now_ms) = (self.wanted(standing), standing.now_ms);
+        let wanted = self.wanted(standing);
+        let now_ms = standing.now_ms;
         let is_reached = wanted == standing.logged;
         let report = (Some(SwitchStep::Reported), Some(SwitchOrder::Report(wanted)));
         let due = |at_ms| (Some(SwitchStep::Due(at_ms)), None);

@@ -29,7 +29,8 @@ impl Step<'_> {
     }
 
     pub(super) fn standing(&self, service: &ServiceCuts) -> Standing {
-        let (directory, index) = (&service.directory, self.view.index());
+        let directory = &service.directory;
+        let index = self.view.index();
         let record = index.services().at(directory);
         Standing {
             logged: self.logged_mode(directory),
@@ -124,7 +125,8 @@ impl Step<'_> {
     /// This node has begun another turn before the last one was sent.
     fn continue_cuts(&mut self, service: &mut ServiceCuts, token: Index) -> Result<(), Fatal> {
         service.supervisor.dismiss();
-        (service.token, service.switch) = (token, Switch::default());
+        service.token = token;
+        service.switch = Switch::default();
         if let Some(Phase::Sending) = service.phase() {
             // The log refuses the former token.
             self.abandon_cut(&service.directory);

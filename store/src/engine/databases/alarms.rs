@@ -49,8 +49,8 @@ impl Engine {
             alarms.push(Alarm::new(ProblemKind::DivertedCommits, text));
         }
         waiting.splice(0..0, losers.iter().take(NAMED_MAX).map(Loser::line));
-        let (now_ms, is_loser) =
-            (self.clock.now_ms, |id: &LocalId| losers.iter().any(|it| it.id == *id));
+        let now_ms = self.clock.now_ms;
+        let is_loser = |id: &LocalId| losers.iter().any(|it| it.id == *id);
         let overdue =
             self.databases.waiting.iter().filter(|(id, it)| it.is_overdue(now_ms) && !is_loser(id));
         if let count @ 1.. = overdue.clone().count() {

@@ -40,7 +40,8 @@ impl Engine {
         if !may_be_database(stat) || !row.is_displaced() {
             return Ok(false);
         }
-        let (quarantine, kept) = (&self.disk.quarantine, kept_wal_name(stat.ino));
+        let quarantine = &self.disk.quarantine;
+        let kept = kept_wal_name(stat.ino);
         let wal = match quarantine.look(&kept).known() {
             Ok(wal) => wal,
             Err(error) => {

@@ -61,7 +61,8 @@ impl CopyPace {
     pub(super) fn plan(&mut self, now_ms: u64) -> CopyPlan {
         if std::mem::take(&mut self.is_in_place) {
             // That says nothing about whether a whole copy can be made, so one follows at once.
-            (self.began_ms, self.copies_due) = (None, Some(STILL_COPIES_MIN));
+            self.began_ms = None;
+            self.copies_due = Some(STILL_COPIES_MIN);
         }
         if let Some(began_ms) = self.began_ms.take() {
             let (count, _) = self.failures.get_or_insert((0, began_ms));
@@ -107,14 +108,16 @@ impl CopyPace {
 
     pub(super) fn succeeded(&mut self, size: u64, file: FileActivity, now_ms: u64) {
         let Some(began_ms) = self.began_ms.take() else { return };
-        (self.is_in_place, self.is_due) = (false, false);
+        self.is_in_place = false;
+        self.is_due = false;
         self.copies_due = Some(match file {
             FileActivity::Still => self.copies_due.unwrap_or(0).saturating_sub(1),
             FileActivity::Written => STILL_COPIES_MIN,
         });
         let rest_ms = cost_ms(size, now_ms - began_ms);
         self.next_ms = Some(began_ms + rest_ms.clamp(REST_MS_MIN, REST_MS_MAX));
-        (self.failures, self.owed) = (None, 0);
+        self.failures = None;
+        self.owed = 0;
     }
 
     pub(super) fn is_attempting(&self) -> bool {

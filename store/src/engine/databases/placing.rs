@@ -100,7 +100,8 @@ impl Engine {
     /// name. The result is never [`Cleared::Checkpointed`].
     fn clear_database(
         &mut self,
-        (local, row): (LocalId, &Placed),
+        local: LocalId,
+        row: &Placed,
         staged: Option<(&Name, ContentId)>,
     ) -> Placing<Option<Cleared>> {
         let dir = match self.open_database(row) {
@@ -126,7 +127,8 @@ impl Engine {
             return Err(WaitReason::Row(local).into());
         }
         let mut change = self.take_waiting(local);
-        let (now_ms, staging) = (self.clock.now_ms, &self.disk.staging);
+        let now_ms = self.clock.now_ms;
+        let staging = &self.disk.staging;
         let version = staged.map(|(name, content)| StagedVersion {
             staging,
             name,
@@ -165,7 +167,7 @@ impl Engine {
         if may_linger {
             self.databases.linger_ms = now_ms + TICK_MS / 2;
         }
-        Err(self.keep_waiting((local, change), (&dir, &row.name), why).into())
+        Err(self.keep_waiting(local, change, &dir, &row.name, why).into())
     }
 
     /// Whether a row is an empty file in the folder.
@@ -190,7 +192,8 @@ impl Engine {
 
     /// Waits if a program has the file of a row open for writing.
     fn await_close(&mut self, local: LocalId, row: &Placed) -> Placing<()> {
-        let (dir, change) = (self.dir_step(row.parent)?, self.take_waiting(local));
+        let dir = self.dir_step(row.parent)?;
+        let change = self.take_waiting(local);
         let file = dir.file(&row.name);
         // Its permissions will not change by themselves.
         let is_closed_to_us = matches!(file, Found::Unknown(FolderError::Blocked { .. }));
@@ -198,7 +201,7 @@ impl Engine {
             return Ok(());
         }
         let why = DatabaseWait::Hindered(Hindrance::Connection);
-        Err(self.keep_waiting((local, change), (&dir, &row.name), why).into())
+        Err(self.keep_waiting(local, change, &dir, &row.name, why).into())
     }
 
     /// Notes that a version could not be written into a database, and returns why its file waits.
@@ -209,7 +212,8 @@ impl Engine {
     ) -> Result<WaitReason, Fatal> {
         let change = self.row_of(id)?.and_then(|local| self.databases.waiting.get_mut(&local));
         if let Some(change) = change {
-            (change.tried_ms, change.why) = (self.clock.now_ms, why.clone());
+            change.tried_ms = self.clock.now_ms;
+            change.why = why.clone();
         }
         Ok(WaitReason::DatabaseInUse(why, None))
     }
@@ -222,12 +226,15 @@ impl Engine {
 
     fn keep_waiting(
         &mut self,
-        (local, mut change): (LocalId, WaitingChange),
-        (dir, name): (&Dir, &Name),
+        local: LocalId,
+        mut change: WaitingChange,
+        dir: &Dir,
+        name: &Name,
         why: DatabaseWait,
     ) -> WaitReason {
         let now_ms = self.clock.now_ms;
-        (change.tried_ms, change.why) = (now_ms, why.clone());
+        change.tried_ms = now_ms;
+        change.why = why.clone();
         if why != DatabaseWait::Moment && now_ms >= change.user.1 {
             change.user = (user_of(dir, name).or(change.user.0), now_ms + ALARM_MS / 2);
         }
@@ -282,7 +289,7 @@ impl Engine {
         local: LocalId,
         row: &Placed,
     ) -> Placing<Option<HeldDatabase>> {
-        Ok(match self.clear_database((local, row), None)? {
+        Ok(match self.clear_database(local, row, None)? {
             Some(Cleared::Alone(held)) => Some(held),
             _ => None,
         })
@@ -291,8 +298,10 @@ impl Engine {
     /// As [`Self::hold_database`], and prepares the name that the log has for it in the directory `to`.
     pub(in crate::engine) fn hold_for_move(
         &mut self,
-        (local, row): (LocalId, &Placed),
-        (to, record): (&Dir, &Record),
+        local: LocalId,
+        row: &Placed,
+        to: &Dir,
+        record: &Record,
     ) -> Placing<Option<HeldDatabase>> {
         let held = self.hold_database(local, row)?;
         let may_return = row.parent == LocalId::QUARANTINE && self.knows_databases();
@@ -320,12 +329,14 @@ impl Engine {
     /// Prepares the file of a row, if it is a database, for the version of a record that is in staging.
     pub(in crate::engine) fn clear_for_version(
         &mut self,
-        (local, row): (LocalId, &Placed),
-        (id, record): (FileId, &Record),
+        local: LocalId,
+        row: &Placed,
+        id: FileId,
+        record: &Record,
         staged: &Name,
     ) -> Placing<Option<Cleared>> {
         let content = content_of(Some(record)).filter(|_| self.may_bring_database(id, record));
-        self.clear_database((local, row), content.map(|content| (staged, content)))
+        self.clear_database(local, row, content.map(|content| (staged, content)))
     }
 
     /// Takes the side files away from a database that is about to leave the folder. Read-only connections that stay open
@@ -370,14 +381,16 @@ impl Engine {
     /// is to be retired like any other file.
     pub(in crate::engine) fn retire_database(
         &mut self,
-        (local, detached): (LocalId, Option<DetachedDatabase>),
+        local: LocalId,
+        detached: Option<DetachedDatabase>,
         name: &Name,
         seen: &Seen,
         base: Option<&Base>,
     ) -> Result<bool, Fatal> {
         self.databases.forget(local);
         let Some(DetachedDatabase { dir, held, kept_wal }) = detached else { return Ok(false) };
-        let (path, has_filled_wal) = (dir.path().join(&held.database.name), held.has_filled_wal);
+        let path = dir.path().join(&held.database.name);
+        let has_filled_wal = held.has_filled_wal;
         let may_be_written = held.database.file.lease() == Lease::Busy || seen.body.is_none();
         // An edited file returns to the folder, where the lock would stop its writers.
         if let Some(file) = held.into_fence().filter(|_| seen.body.is_some()) {
@@ -421,7 +434,8 @@ impl Engine {
             return Ok(());
         };
         let mut base = Base { version, ..base.clone() };
-        (base.view.body, base.view.attributes.mtime) = (body.clone(), seen.stat.mtime);
+        base.view.body = body.clone();
+        base.view.attributes.mtime = seen.stat.mtime;
         if self.open_database(row).surely_exists() {
             row.base = Some(base);
             self.set_row(id, Some(row))?;

@@ -91,7 +91,8 @@ impl Engine {
     /// Prepares a sighting that may be of a database: the bytes that the watcher read of one in use do not count.
     pub(in crate::engine) fn saw_database(
         &mut self,
-        (parent, name): (LocalId, &Name),
+        parent: LocalId,
+        name: &Name,
         seen: Seen,
         hint: Hint,
     ) -> Result<Seen, Fatal> {
@@ -291,11 +292,11 @@ impl Engine {
     ) -> Result<(), Fatal> {
         let Some(id) = self.pending.row_of(ticket) else { return Ok(()) };
         let Some(row) = self.row(id)? else { return Ok(()) };
-        let (content, size) =
-            (ContentId::of(&bytes), u64::try_from(bytes.len()).unwrap_or_default());
+        let content = ContentId::of(&bytes);
+        let size = u64::try_from(bytes.len()).unwrap_or_default();
         self.databases.all.entry(id).or_default().small = Some((content, bytes));
         let part = Part { content, size, holders: [self.me].into() };
-        self.snapshot_held((id, ticket), &row, part, stat)
+        self.snapshot_held(id, ticket, &row, part, stat)
     }
 
     /// Whether this node wrote the version on which a row is based.

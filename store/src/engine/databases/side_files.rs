@@ -44,10 +44,12 @@ impl Engine {
     /// themselves are moved like any ignored file.
     pub(in crate::engine) fn side_files_to_follow(
         &mut self,
-        (id, dir): (LocalId, &Dir),
+        id: LocalId,
+        dir: &Dir,
         database: &Name,
     ) -> Result<Vec<Name>, Fatal> {
-        let (path, mut following) = (self.path_of_row(id)?.unwrap_or_default(), Vec::new());
+        let path = self.path_of_row(id)?.unwrap_or_default();
+        let mut following = Vec::new();
         for name in self.side_files_of(dir, database) {
             if self.ignored_here(&path.join(&name), false)?.is_none() {
                 following.push(name);

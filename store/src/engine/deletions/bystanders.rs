@@ -36,7 +36,8 @@ impl Engine {
         &self,
         fresh: &[Deletion],
         replaced: &[Loss],
-        (newest, end): (FileId, SeriesEnd),
+        newest: FileId,
+        end: SeriesEnd,
     ) -> Result<BTreeSet<LocalId>, Fatal> {
         let losses = || self.deletions.held.breaker.losses().map(|(.., loss)| loss);
         let mut renewed: BTreeSet<_> =
@@ -93,7 +94,8 @@ impl Engine {
 
     /// The entries of a directory that are files or still hold one, counted up to `most`.
     fn kept_entries(&self, directory: LocalId, most: usize) -> Result<usize, Fatal> {
-        let (mut count, mut after) = (0, None);
+        let mut count = 0;
+        let mut after = None;
         while count < most
             && let Some(page) = self.next_children(directory, &mut after)?
         {
@@ -106,7 +108,8 @@ impl Engine {
 
     /// Whether the disk has so many files and symlinks at or below a row.
     pub(super) fn holds_files(&self, top: LocalId, least: usize) -> Result<bool, Fatal> {
-        let (mut stack, mut count) = (vec![(top, None)], 0);
+        let mut stack = vec![(top, None)];
+        let mut count = 0;
         while let Some((id, mut after)) = stack.pop() {
             if self.seen_stat(id)?.is_none() {
                 continue;

@@ -30,7 +30,8 @@ impl Engine {
     /// reported, the directory need not be searched, so a rename takes the same time whatever it holds.
     pub(in crate::engine) fn directory_moved(
         &mut self,
-        (parent, name): (LocalId, &Name),
+        parent: LocalId,
+        name: &Name,
         stat: &Stat,
         hint: Hint,
     ) -> Result<(), Fatal> {

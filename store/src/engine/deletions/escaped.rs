@@ -137,7 +137,8 @@ impl Engine {
             if count == 0 {
                 reply(Answer::File(FileAnswer::Done(self.index.position().index)));
             } else {
-                let (query, freshness) = (Query::Reject(HoldChoice::All), Freshness::default());
+                let query = Query::Reject(HoldChoice::All);
+                let freshness = Freshness::default();
                 self.bring_back(Request { query, freshness, reply }, restore)?;
             }
             self.deletions.rejections.take_outcome();

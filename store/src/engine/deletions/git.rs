@@ -134,7 +134,8 @@ impl Engine {
         rows: &BTreeSet<LocalId>,
     ) -> Result<BTreeSet<LocalId>, Fatal> {
         let mut kept = BTreeSet::new();
-        let (mut sound, mut refs) = (BTreeMap::new(), BTreeMap::new());
+        let mut sound = BTreeMap::new();
+        let mut refs = BTreeMap::new();
         for id in rows {
             let Some(row) = self.row(*id)? else { continue };
             if self.is_packed_away(&row)?

@@ -141,7 +141,8 @@ impl Engine {
 
     /// The hold that takes further changes.
     pub(super) fn open_hold(&mut self) -> Result<HoldNote, Fatal> {
-        let (former, wall_ms) = (self.deletions.held.last, wall_ms(&self.disk.folder));
+        let former = self.deletions.held.last;
+        let wall_ms = wall_ms(&self.disk.folder);
         let note = self.deletions.held.hold_for(&self.pending, self.clock.now_ms, wall_ms);
         if note.number > former {
             self.remember_number(note.number)?;

@@ -85,7 +85,8 @@ impl Engine {
     /// A page of the files that the tree has although they are ignored. `finish-upgrade` shows them before they go.
     pub(in crate::engine) fn ignored_files(&mut self, skip: u64) -> Result<Answer, Fatal> {
         self.page_of(NO_HOLD, skip, |engine| {
-            let (rules, mut paths) = (engine.agreed_ignore_rules()?, Vec::new());
+            let rules = engine.agreed_ignore_rules()?;
+            let mut paths = Vec::new();
             if !rules.is_empty() {
                 engine.each_record_below(FileId::ROOT, |path, _, record| {
                     let is_listed =

@@ -88,7 +88,8 @@ impl Engine {
         rows: impl IntoIterator<Item = LocalId>,
         survey: &Survey,
     ) -> Result<Vec<Deletion>, Fatal> {
-        let (mut deletions, mut directories) = (Vec::new(), BTreeMap::new());
+        let mut deletions = Vec::new();
+        let mut directories = BTreeMap::new();
         for id in rows {
             if let Some(known) = survey.deletion(id) {
                 deletions.push(known.clone());
@@ -101,7 +102,8 @@ impl Engine {
                 Some(known) => known,
                 None => self.index.path_of(record.parent)?.unwrap_or_default(),
             };
-            let (path, kind) = (directory.join(&record.name), DeletedKind::of(&record));
+            let path = directory.join(&record.name);
+            let kind = DeletedKind::of(&record);
             directories.insert(record.parent, directory);
             deletions.push(Deletion { row: id, file, parent: row.parent, path, kind });
         }

@@ -110,8 +110,8 @@ impl Engine {
         draft: &DraftCount,
     ) -> Result<Result<HistoryCost, Blocker>, Fatal> {
         let open = || self.deletions.held.open(&self.pending).filter(|it| it.lacks_room());
-        let (is_holding, is_covered) =
-            (open().next().is_some(), open().any(|it| it.covers(row.parent)));
+        let is_holding = open().next().is_some();
+        let is_covered = open().any(|it| it.covers(row.parent));
         if is_covered && self.takes_room(id, row)? {
             self.hold_overwrite(id, row)?;
             return Ok(Err(Blocker::HeldDeletion));
@@ -133,7 +133,7 @@ impl Engine {
                 versions: room.versions.saturating_add(room.versions / 20),
             };
         }
-        match self.cost_of((version, content), room, draft) {
+        match self.cost_of(version, content, room, draft) {
             Some(cost) => Ok(Ok(cost)),
             None if row.seen.is_some() && self.is_busy_file(id, file)? => {
                 Ok(Ok(HistoryCost::Version(version, content)))
@@ -145,7 +145,8 @@ impl Engine {
     /// What displacing one more version costs; `None` if the histories have no room for it.
     fn cost_of(
         &self,
-        (version, content): (DisplacedVersion, ContentId),
+        version: DisplacedVersion,
+        content: ContentId,
         room: HistoryRoom,
         draft: &DraftCount,
     ) -> Option<HistoryCost> {
@@ -223,10 +224,11 @@ impl Engine {
         if !self.has_brake() {
             return Ok(true);
         }
-        let (room, mut draft) = (self.deletions.overwrites.count.room, DraftCount::default());
+        let room = self.deletions.overwrites.count.room;
+        let mut draft = DraftCount::default();
         for deletion in deletions {
             let DeletedKind::File(version, content) = deletion.kind else { continue };
-            match self.cost_of((version, content), room, &draft) {
+            match self.cost_of(version, content, room, &draft) {
                 _ if self.has_other_holder(deletion.file, content)? => {}
                 Some(cost) => self.count_drafted(cost, &mut draft),
                 None => return Ok(false),
@@ -254,7 +256,8 @@ impl Engine {
                 draft.pinned_bytes = draft.pinned_bytes.saturating_add(bytes);
             }
             HistoryCost::Version(version, content) => {
-                let (last, now_ms) = (self.index.position().index, wall_ms(&self.disk.folder));
+                let last = self.index.position().index;
+                let now_ms = wall_ms(&self.disk.folder);
                 let brake = draft.brake.get_or_insert_with(|| count.brake.clone());
                 brake.count(count.room, version, last, now_ms);
                 draft.contents.insert(content);
@@ -346,7 +349,8 @@ impl Engine {
     /// Asks the other nodes for their room, unless they were asked within `every_ms`. False while the answers are
     /// awaited: the first of a run, and for many files the first after a pause, in which the disks may have filled.
     fn ask_for_room(&mut self, every_ms: u64) -> Result<bool, Fatal> {
-        let (now_ms, asked_ms) = (self.clock.now_ms, self.deletions.overwrites.asked_ms);
+        let now_ms = self.clock.now_ms;
+        let asked_ms = self.deletions.overwrites.asked_ms;
         let asked_ms =
             asked_ms.filter(|(_, last_ms)| every_ms > ASK_MS || now_ms < last_ms + ASK_SELDOM_MS);
         let first_ms = asked_ms.map_or(now_ms, |(first_ms, _)| first_ms);
@@ -375,14 +379,15 @@ impl Engine {
         let statuses = &self.cluster.peer_statuses;
         let reports = peers.iter().filter_map(|peer| {
             let status = statuses.last_heard(*peer)?;
-            let (history, total) =
-                (status.history.as_ref()?, status.disk.map_or(0, |it| it.total_bytes));
+            let history = status.history.as_ref()?;
+            let total = status.disk.map_or(0, |it| it.total_bytes);
             Some((usable(history.room_bytes, history.room_objects, total), history.pinnable_bytes))
         });
         let reports: Vec<_> = reports.collect();
         if let Some((room, pinnable_bytes)) = reports.iter().max_by_key(|(room, _)| room.bytes) {
             let count = &mut self.deletions.overwrites.count;
-            (count.room, count.pinnable_bytes) = (*room, *pinnable_bytes);
+            count.room = *room;
+            count.pinnable_bytes = *pinnable_bytes;
         }
     }
 

@@ -64,7 +64,8 @@ impl Engine {
     pub(super) fn take_replaced(&mut self, end: SeriesEnd) -> Result<Vec<Loss>, Fatal> {
         let from_ms =
             if end == SeriesEnd::Overdue { self.deletions.held.series.began_ms() } else { 0 };
-        let (mut places, mut back) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+        let mut places = BTreeMap::<_, Vec<_>>::new();
+        let mut back = Vec::new();
         for (file, _, loss) in self.deletions.held.breaker.losses() {
             let deletion = &loss.deletion;
             if self.is_back(loss)? {
@@ -132,7 +133,8 @@ impl Engine {
             Some(row) => self.arrival_of(&row)?,
             None => Index::ZERO,
         };
-        let (mut found, mut stack) = (Vec::new(), vec![(top, came)]);
+        let mut found = Vec::new();
+        let mut stack = vec![(top, came)];
         while let Some((directory, above)) = stack.pop() {
             let mut after = None;
             while let Some(page) = self.next_children(directory, &mut after)? {

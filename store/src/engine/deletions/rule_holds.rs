@@ -46,7 +46,8 @@ impl Engine {
         id: LocalId,
         row: &Placed,
     ) -> Result<bool, Fatal> {
-        let (rule, files) = (self.deletions.held.rule, self.folder_size().files);
+        let rule = self.deletions.held.rule;
+        let files = self.folder_size().files;
         let may_hold = (is_ignore_file(&row.name)
             || row.is_seen_directory() && !self.sightings.ignoring.is_empty())
             && row.hold.is_none()
@@ -61,7 +62,8 @@ impl Engine {
             return Ok(false);
         }
         let count = u64::try_from(self.ignored_by_change(id)?.len()).unwrap_or(u64::MAX);
-        let (now_ms, lately) = (self.clock.now_ms, &mut self.deletions.ignored_lately);
+        let now_ms = self.clock.now_ms;
+        let lately = &mut self.deletions.ignored_lately;
         lately.retain(|it| now_ms < it.at_ms + WINDOW_MS && (it.row, it.content) != (id, content));
         let sum = lately.iter().map(|it| it.count).fold(count, u64::saturating_add);
         if count == 0 || !rule.is_exceeded(sum, lately.first().map_or(files, |it| it.files)) {
@@ -120,7 +122,8 @@ impl Engine {
         directory: FileId,
         ignored_as: impl Fn(&RelPath) -> Option<RelPath>,
     ) -> Result<Vec<RelPath>, Fatal> {
-        let (now, mut found) = (self.agreed_ignore_rules()?, Vec::new());
+        let now = self.agreed_ignore_rules()?;
+        let mut found = Vec::new();
         self.each_record_below(directory, |path, _, record| {
             if record.body != Body::Directory
                 && let Some(then) = ignored_as(path)

@@ -20,7 +20,8 @@ impl Engine {
         fresh: &[Deletion],
         newest: FileId,
     ) -> Result<Zones, Fatal> {
-        let (held, mut spared) = (&self.deletions.held, Vec::new());
+        let held = &self.deletions.held;
+        let mut spared = Vec::new();
         for (directory, _) in self.order.services.zones().services() {
             let Some(top) = self.resolve_local(directory)? else { continue };
             let is_its = |loss: &Loss| loss.deletion.path.is_within(directory);

@@ -68,7 +68,8 @@ impl Engine {
         let end = series.end;
         let fresh = self.without_git(fresh, &series.survey)?;
         self.deletions.held.decided();
-        let (size, rule) = (self.folder_size(), self.deletions.held.rule);
+        let size = self.folder_size();
+        let rule = self.deletions.held.rule;
         let losses = self.losses_among(&fresh, &series.survey)?;
         let lost: BTreeSet<_> = losses.iter().map(|(file, _)| *file).collect();
         self.deletions.held.breaker.count(size, losses);
@@ -90,7 +91,7 @@ impl Engine {
         // New files make up for deleted ones only while the old bytes are kept.
         let (offset, overwritten) =
             if too_large.is_some() { (&[][..], &replaced[..]) } else { (&replaced[..], &[][..]) };
-        let mut passing = self.bystanders(&fresh, offset, (newest, end))?;
+        let mut passing = self.bystanders(&fresh, offset, newest, end)?;
         let spared = self.spared_services(&fresh, newest)?;
         passing.extend(self.deletions_in(&spared, &fresh)?);
         if let Some(number) = self.hold_all_but(&fresh, passing, overwritten)? {
@@ -110,7 +111,8 @@ impl Engine {
 
     /// Why the fresh deletions are decided now; `None` while they wait for more.
     fn series_end(&mut self) -> Result<Option<SeriesEnd>, Fatal> {
-        let (waiting, now_ms) = (self.pending.weighing_count(), self.clock.now_ms);
+        let waiting = self.pending.weighing_count();
+        let now_ms = self.clock.now_ms;
         let held = &self.deletions.held;
         let HoldRule::Above { files, .. } = held.rule else { return Ok(Some(SeriesEnd::Complete)) };
         if self.folder_size().files + held.breaker.lost_count() <= files {
@@ -200,14 +202,15 @@ impl Engine {
     /// Counts the undecided holds of the last run in the window of the breaker. After a restart during an accident,
     /// further deletions belong to it.
     pub(super) fn recall_holds(&mut self) -> Result<(), Fatal> {
-        let (now_ms, wall_ms) = (self.clock.now_ms, wall_ms(&self.disk.folder));
+        let now_ms = self.clock.now_ms;
+        let wall_ms = wall_ms(&self.disk.folder);
         for number in self.deletions.held.recall(&self.pending, now_ms, wall_ms) {
             let held = self.deletions_of(self.pending.held_in(number).collect::<Vec<_>>())?;
             for it in held.iter().filter(|it| it.kind == DeletedKind::Directory) {
                 self.row(it.row)?.map_or(Ok(()), |row| self.note_vacancy(&row))?;
             }
-            let (size, losses) =
-                (self.folder_size(), self.losses_among(&held, &Survey::default())?);
+            let size = self.folder_size();
+            let losses = self.losses_among(&held, &Survey::default())?;
             self.deletions.held.breaker.count(size, losses);
             self.note_fates(&held, |_| Fate::Held(number));
         }

@@ -41,7 +41,8 @@ impl Engine {
             return attached;
         };
         let Owners { accounts, stand_ins, .. } = &mut self.disk.owners;
-        let (mut lists, agreed) = (attached.xattrs.lists(), known.attributes().xattrs.lists());
+        let mut lists = attached.xattrs.lists();
+        let agreed = known.attributes().xattrs.lists();
         if lists.access.is_none() && known.stat.same_inode(stat) {
             lists.access = known.xattrs.lists().access.filter(|list| stand_ins.may_have_lost(list));
         }
@@ -95,7 +96,8 @@ impl Engine {
             return read;
         }
         let Owners { accounts, stand_ins, .. } = &mut self.disk.owners;
-        let (mut lists, agreed) = (read.lists(), wanted.lists());
+        let mut lists = read.lists();
+        let agreed = wanted.lists();
         for (now, agreed) in
             [(&mut lists.access, agreed.access), (&mut lists.default, agreed.default)]
         {

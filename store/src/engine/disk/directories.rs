@@ -66,7 +66,8 @@ impl Engine {
     /// meanwhile, because the name may become free only when they are.
     fn open_away(&self, id: LocalId) -> Result<Dir, FolderError> {
         let absent = || FolderError::Absent(RelPath::root());
-        let (mut names, mut at) = (Vec::new(), id);
+        let mut names = Vec::new();
+        let mut at = id;
         while at != LocalId::QUARANTINE {
             let row = self.row(at).map_err(|_| absent())?.ok_or_else(absent)?;
             names.push(row.name);

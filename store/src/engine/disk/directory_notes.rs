@@ -104,7 +104,8 @@ impl DirectoryNotes {
     /// The time to give a directory for `agreed`, which counts as shown from now on.
     pub(super) fn next_time(
         &mut self,
-        (id, note): (LocalId, DirectoryNote),
+        id: LocalId,
+        note: DirectoryNote,
         agreed: Time,
     ) -> Option<Time> {
         let next = || unshown(agreed, self.shown.get(&id).into_iter().flatten().copied());

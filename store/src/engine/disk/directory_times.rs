@@ -147,7 +147,8 @@ impl Engine {
     /// Takes in the time that the watcher saw on a directory.
     pub(in crate::engine) fn saw_directory_time(
         &mut self,
-        (parent, name): (LocalId, &Name),
+        parent: LocalId,
+        name: &Name,
         stat: &Stat,
         hint: Hint,
     ) -> Result<(), Fatal> {
@@ -157,7 +158,8 @@ impl Engine {
         }
         let Some(id) = self.tables()?.at(parent, name)? else { return Ok(()) };
         let Some(record) = self.directory_record(id)? else { return Ok(()) };
-        let (agreed, now_ms) = (record.attributes.mtime, self.clock.now_ms);
+        let agreed = record.attributes.mtime;
+        let now_ms = self.clock.now_ms;
         let is_first_walk = !self.has_scanned();
         let has_rules = !self.sightings.ignoring.is_empty();
         let times = &mut self.disk.times;
@@ -280,7 +282,7 @@ impl Engine {
                 && !self.is_cut_row(id)?
                 && let Ok(dir) = self.dir(id)
                 && dir.stat_self().is_ok_and(|stat| note.replaces(stat.mtime, agreed))
-                && let Some(time) = self.disk.times.next_time((id, note), agreed)
+                && let Some(time) = self.disk.times.next_time(id, note, agreed)
                 && let Err(error) = dir.set_own_mtime(time)
             {
                 // Only the owner of a directory and root may set its time.

@@ -20,11 +20,13 @@ impl Engine {
     /// by an access list.
     pub(in crate::engine) fn group_rights(
         &self,
-        (dir, stat): (&Dir, &Stat),
+        dir: &Dir,
+        stat: &Stat,
         known: Option<&Seen>,
         listed: Option<u16>,
     ) -> Option<u16> {
-        let (rights, others) = (listed.unwrap_or(stat.mode >> 3 & RIGHTS), stat.mode & RIGHTS);
+        let rights = listed.unwrap_or(stat.mode >> 3 & RIGHTS);
+        let others = stat.mode & RIGHTS;
         // Rights that the log has already are not taken back, or an upgrade would lock out a team.
         let is_agreed = |known: &Seen| {
             (known.stat.gid, known.stat.mode) == (stat.gid, stat.mode)

@@ -22,7 +22,8 @@ impl Engine {
     /// Sets the mark of the folder again if a tool took it away or put another one there: `rsync -X` does, when it
     /// restores a backup. Without it the next start refuses the folder.
     pub(in crate::engine) fn keep_mark(&self) {
-        let (root, mark) = (self.disk.folder.root(), self.disk.mark.as_deref());
+        let root = self.disk.folder.root();
+        let mark = self.disk.mark.as_deref();
         if let Some(mark) = mark.filter(|_| self.disk.standing != Standing::Gone)
             // If the read fails, the next checkpoint tries again.
             && root.mark().is_ok_and(|found| found.as_deref() != Some(mark))

@@ -60,7 +60,8 @@ impl Space {
     }
 
     pub(super) fn update(&mut self, free: Room, short: bool) {
-        (self.short, self.free) = (short, Some(free));
+        self.short = short;
+        self.free = Some(free);
     }
 
     /// The line of STATUS while the engine pauses.

@@ -219,7 +219,8 @@ fn is_near(name: &str, place: &Path) -> bool {
 
 /// Whether files can be renamed and exchanged between two directories.
 fn reaches(staging: &Dir, folder: &Dir) -> Result<bool, FolderError> {
-    let (here, there) = (Name::made(PROBE.into()), Name::made(format!("{OWN}.probe")));
+    let here = Name::made(PROBE.into());
+    let there = Name::made(format!("{OWN}.probe"));
     for (dir, name) in [(staging, &here), (folder, &there)] {
         match dir.unlink(name) {
             Ok(()) | Err(FolderError::Absent(_)) => {}
@@ -264,7 +265,9 @@ fn bring(from: &Dir, to: &Dir) -> Result<bool, FolderError> {
             continue;
         }
         let stat = from.stat(&name)?;
-        let (mode, mtime, owner) = (stat.masked_mode(), stat.mtime, Some(stat.ids()));
+        let mode = stat.masked_mode();
+        let mtime = stat.mtime;
+        let owner = Some(stat.ids());
         let properties = Properties { mode, mtime, owner, lists: None };
         match stat.kind {
             Kind::Directory => {
@@ -284,7 +287,7 @@ fn bring(from: &Dir, to: &Dir) -> Result<bool, FolderError> {
             Kind::File => {
                 let part = Name::made("t.brought".into());
                 or_absent(to.unlink(&part))?;
-                copy((from, &name), (to, &part))?;
+                copy(from, &name, to, &part)?;
                 to.set_properties_ours(&part, properties)?;
                 or_there(to.rename_no_replace(&part, to, &name))?;
                 or_absent(to.unlink(&part))?;
@@ -298,13 +301,15 @@ fn bring(from: &Dir, to: &Dir) -> Result<bool, FolderError> {
     Ok(has_any)
 }
 
-fn copy((from, name): (&Dir, &Name), (to, part): (&Dir, &Name)) -> Result<(), FolderError> {
-    let (source, target) = (from.open_read(name)?, to.create_new(part)?);
+fn copy(from: &Dir, name: &Name, to: &Dir, part: &Name) -> Result<(), FolderError> {
+    let source = from.open_read(name)?;
+    let target = to.create_new(part)?;
     let failed = |error: std::io::Error| {
         let errno = Errno::from_io_error(&error).unwrap_or(Errno::IO);
         FolderError::from_errno(to.path().join(name), errno)
     };
-    let (mut buffer, mut offset) = (vec![0; PIECE_BYTES], 0);
+    let mut buffer = vec![0; PIECE_BYTES];
+    let mut offset = 0;
     loop {
         let length = source.read_at(&mut buffer, offset).map_err(failed)?;
         let Some(read) = buffer.get(..length).filter(|read| !read.is_empty()) else { break };

@@ -24,10 +24,7 @@ pub(in crate::engine) enum Moved {
 
 /// Checks what was renamed to `now`, and moves it back if it is not the directory of the row, or a directory in place
 /// of its file. One file in place of another is an edit and stays.
-pub(in crate::engine) fn verify_rename(
-    (to, now): (&Dir, &Name),
-    (from, row): (&Dir, &Placed),
-) -> Moved {
+pub(in crate::engine) fn verify_rename(to: &Dir, now: &Name, from: &Dir, row: &Placed) -> Moved {
     let Some(seen) = &row.seen else { return Moved::Expected };
     let stat = match to.look(now) {
         Found::Present(stat) => stat,
@@ -92,7 +89,7 @@ mod tests {
             }
             Ok(())
         })));
-        (verify_rename((kept.root(), &new), (folder.root(), &row)), fs)
+        (verify_rename(kept.root(), &new, folder.root(), &row), fs)
     }
 
     #[test]

@@ -43,7 +43,8 @@ impl Engine {
     fn with_names(&mut self, row: &Placed, seen: &Seen) -> Result<Seen, AccountUnknown> {
         let mut named = seen.clone();
         if seen.lacks_owner_names() {
-            let (owners, ids) = (&mut self.disk.owners, seen.stat.ids());
+            let owners = &mut self.disk.owners;
+            let ids = seen.stat.ids();
             named.owner = owners
                 .accounts
                 .describe(ids)?

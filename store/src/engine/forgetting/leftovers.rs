@@ -75,7 +75,8 @@ impl Engine {
     /// Has forgotten contents removed from staging, and the remnants of transfers, which may be of any file. Returns
     /// whether there still are some.
     fn clear_staging(&mut self) -> Result<bool, Fatal> {
-        let (mut is_left, mut has_remnants) = (false, false);
+        let mut is_left = false;
+        let mut has_remnants = false;
         for content in self.contents.transfers.fetching.clone() {
             if self.index.is_forgotten(content)? {
                 is_left = true;

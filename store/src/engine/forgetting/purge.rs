@@ -51,7 +51,9 @@ impl Engine {
             Some(purge) if purge.through == through => purge,
             _ => {
                 self.snapshots_changed();
-                let (step, log, sizes) = (PurgeStep::Begin, LogErasure::default(), BTreeSet::new());
+                let step = PurgeStep::Begin;
+                let log = LogErasure::default();
+                let sizes = BTreeSet::new();
                 Purge { through, step, is_final: false, sizes, log, waits: None, next_ms: 0 }
             }
         };
@@ -62,7 +64,8 @@ impl Engine {
                 Err(Fatal::Folder(error)) => {
                     log::warn!("event=forget_failed error=\"{error}\"");
                     purge.waits = Some(format!("its state directory refuses: {}", error.errno()));
-                    (purge.step, purge.next_ms) = (PurgeStep::Begin, self.clock.now_ms + RETRY_MS);
+                    purge.step = PurgeStep::Begin;
+                    purge.next_ms = self.clock.now_ms + RETRY_MS;
                 }
                 other => other?,
             }

@@ -57,7 +57,8 @@ impl Engine {
     pub(in crate::engine) fn audit_forgetting(&self, origin: NodeId, outcomes: &[Outcome]) {
         for outcome in outcomes {
             if let Outcome::Forgotten(path) = outcome {
-                let (by, index) = (self.member_name(origin), self.index.position().index);
+                let by = self.member_name(origin);
+                let index = self.index.position().index;
                 log::warn!(target: "audit", "event=forgotten path=\"{path}\" by={by} index={index}");
             }
         }

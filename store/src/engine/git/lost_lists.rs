@@ -64,7 +64,9 @@ impl LostLists {
         if lost.len() >= REMEMBERED_MAX {
             lost.pop_front();
         }
-        let (author, index, mtime) = (row.author, row.key.index, row.attributes.mtime);
+        let author = row.author;
+        let index = row.key.index;
+        let mtime = row.attributes.mtime;
         lost.push_back(LostList { author, index, mtime, common });
     }
 

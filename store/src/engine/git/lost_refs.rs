@@ -54,7 +54,8 @@ impl Engine {
         };
         let listed: Vec<_> = reftable::tables(&bytes).collect();
         let updates = |name: &_| reftable::updates(&self.read_of_git(&directory, name)?);
-        let (mut dropped, mut tables) = (Vec::new(), Vec::new());
+        let mut dropped = Vec::new();
+        let mut tables = Vec::new();
         for (name, id) in self.index.children(record.parent, None, TABLES_MAX)? {
             if reftable::is_table(&name)
                 && !listed.contains(&name)
@@ -82,7 +83,8 @@ impl Engine {
 fn advice(repository: &RelPath, steps: &[Recovery], tables: &[RelPath]) -> String {
     let word = |path: &RelPath| shell_word([b"./", path.as_bytes()].concat());
     let command = |Recovery { name, id, old }: &Recovery| {
-        let (name, old) = (shell_word(name), shell_word(old));
+        let name = shell_word(name);
+        let old = shell_word(old);
         format!("git --git-dir={} update-ref {name} {id} {old}", word(repository))
     };
     let mut commands: Vec<_> = steps.iter().take(REFS_MAX).map(command).collect();

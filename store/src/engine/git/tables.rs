@@ -34,7 +34,8 @@ impl Engine {
         &mut self,
         base: &Base,
     ) -> Result<TableDeletion, Fatal> {
-        let (name, level) = (&base.view.place.name, self.index.level());
+        let name = &base.view.place.name;
+        let level = self.index.level();
         let directory = base.view.place.parent;
         let Some(directory) =
             directory.filter(|_| reftable::is_table(name) && level >= Level::RULES)

@@ -96,7 +96,8 @@ impl Engine {
     pub(in crate::engine) fn await_git(
         &mut self,
         dir: &Dir,
-        (parent, name): (LocalId, &Name),
+        parent: LocalId,
+        name: &Name,
         seen: &Stat,
     ) -> Result<Option<WaitReason>, Fatal> {
         let Some(which) = WholeFile::of(name) else { return Ok(None) };

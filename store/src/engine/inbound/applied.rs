@@ -60,7 +60,7 @@ impl Engine {
                     self.find_carried_edits(&change, &outcomes, &touched)?;
                 } else if origin == self.me {
                     self.link_refused()?;
-                    self.note_own_writes(position.index, (&change, &outcomes), &touched);
+                    self.note_own_writes(position.index, &change, &outcomes, &touched);
                 }
                 self.carried_touched(&touched);
                 self.directory_times_applied(&timed, origin == self.me)?;
@@ -72,7 +72,7 @@ impl Engine {
                 if origin == self.me {
                     self.cut_parts_applied(&change, &outcomes)?;
                 }
-                self.keep_applied((&change, &outcomes), &touched, &pruned)?;
+                self.keep_applied(&change, &outcomes, &touched, &pruned)?;
                 self.cuts_follow_entry(&change, &touched)?;
                 self.touch_all(&change, &touched)?;
                 if mine {
@@ -101,7 +101,8 @@ impl Engine {
     /// The work that every kind of entry needs.
     fn apply_to_index(&mut self, entry: &Entry) -> Result<Applied, Fatal> {
         self.find_outdated()?;
-        let (begun, level) = (clock::now(), self.index.level());
+        let begun = clock::now();
+        let level = self.index.level();
         let applied = self.index.apply(entry)?;
         self.metrics.counters.applied.record(clock::now().saturating_duration_since(begun));
         self.lifecycle.index_changed = true;

@@ -64,7 +64,7 @@ impl Engine {
             base.view.attributes = wanted.clone();
         }
         self.note_intent(local, &intent)?;
-        let seen = match self.apply_and_check((&dir, &row.name), seen, &wanted, &properties) {
+        let seen = match self.apply_and_check(&dir, &row.name, seen, &wanted, &properties) {
             Ok(seen) => seen,
             Err(error) => return self.attributes_interrupted(local, &wanted, error),
         };
@@ -90,18 +90,19 @@ impl Engine {
     /// As [`Self::apply_attributes`], but fails if a user changes the file meanwhile: that is an edit.
     fn apply_and_check(
         &mut self,
-        (dir, name): (&Dir, &Name),
+        dir: &Dir,
+        name: &Name,
         seen: Seen,
         wanted: &Attributes,
         properties: &Properties,
     ) -> Result<Seen, FolderError> {
-        let first = self.apply_attributes((dir, name), seen.clone(), wanted, properties)?;
+        let first = self.apply_attributes(dir, name, seen.clone(), wanted, properties)?;
         if first.is_whole() && properties.owner.is_none_or(|ids| ids == first.stat.ids()) {
             return Ok(first);
         }
         // Either the file system cannot keep something, or a user has just changed it. Only the first happens twice.
         let again = Seen { stat: first.stat, ..seen };
-        let second = self.apply_attributes((dir, name), again, wanted, properties)?;
+        let second = self.apply_attributes(dir, name, again, wanted, properties)?;
         let mtime = second.stat.mtime;
         if second.stat.kind != Kind::Directory && ![first.stat.mtime, wanted.mtime].contains(&mtime)
         {
@@ -123,7 +124,8 @@ impl Engine {
     /// Changes a file that was `seen` so, and returns what it has then.
     fn apply_attributes(
         &mut self,
-        (dir, name): (&Dir, &Name),
+        dir: &Dir,
+        name: &Name,
         seen: Seen,
         wanted: &Attributes,
         properties: &Properties,
@@ -228,7 +230,8 @@ impl Engine {
         (local, row): (LocalId, &Placed),
         wanted: &Attributes,
     ) -> Option<Placed> {
-        let (before, mut base) = (row.seen.as_ref()?, row.base.clone()?);
+        let before = row.seen.as_ref()?;
+        let mut base = row.base.clone()?;
         self.inbound.half_set.insert(local, (before.stat.ctime, wanted.clone()));
         let read = match self.look_for(row) {
             Found::Present(stat) => {

@@ -95,7 +95,8 @@ impl Engine {
     pub(super) fn rename_followed(
         &mut self,
         row: &Placed,
-        (dir, name): (&Dir, &Name),
+        dir: &Dir,
+        name: &Name,
     ) -> Result<(), Fatal> {
         let Some(base) = row.base.as_ref().filter(|_| self.index.level() >= Level::RULES) else {
             return Ok(());
@@ -118,7 +119,7 @@ impl Engine {
             if let Ok(stat) = dir.stat_self() {
                 self.inbound.carried.followed(stat.ctime, Departure { directory: base.id, from });
             }
-        } else if self.is_being_edited(row, (dir, name), &from) {
+        } else if self.is_being_edited(row, dir, name, &from) {
             edited.push((base.id, from));
         }
         for (file, path) in edited {
@@ -128,7 +129,7 @@ impl Engine {
     }
 
     /// Whether the file of a row is open for writing, or differs from its base. The watcher knows it by `path`.
-    fn is_being_edited(&self, row: &Placed, (dir, name): (&Dir, &Name), path: &RelPath) -> bool {
+    fn is_being_edited(&self, row: &Placed, dir: &Dir, name: &Name, path: &RelPath) -> bool {
         let Some((seen, base)) = row.seen.as_ref().zip(row.base.as_ref()) else { return false };
         let writers = dir.open_read(name).ok().and_then(|file| file.writers());
         // In this order: a program may write and close in between.
@@ -146,7 +147,7 @@ impl Engine {
                 Some(row) => {
                     let path = self.path_of_row(row.parent)?.unwrap_or_default().join(&row.name);
                     let dir = Found::from(self.dir(row.parent));
-                    dir.may_be(|dir| self.is_being_edited(&row, (dir, &row.name), &path))
+                    dir.may_be(|dir| self.is_being_edited(&row, dir, &row.name, &path))
                 }
                 None => false,
             };
@@ -268,7 +269,8 @@ impl Engine {
         if renames.peek().is_none() {
             return Ok(None);
         }
-        let (mut above, mut at) = (Vec::new(), id);
+        let mut above = Vec::new();
+        let mut at = id;
         while let Some(record) = self.index.record(at)? {
             at = record.parent;
             above.push(at);
@@ -317,7 +319,7 @@ impl Engine {
                     && record.conflict_of.is_none()
             });
             match current {
-                Some((edit, record)) if self.has_successor((id, &record), &edit.path)? => {
+                Some((edit, record)) if self.has_successor(id, &record, &edit.path)? => {
                     let bytes = edit.path.as_bytes().len();
                     ops.push((Op::CopyEdit { id, path: edit.path, copied: edit.copied }, bytes));
                 }
@@ -332,11 +334,7 @@ impl Engine {
     }
 
     /// Whether another file has the former path of a file, or the file's name shows that it is a backup.
-    fn has_successor(
-        &self,
-        (id, record): (FileId, &Record),
-        path: &RelPath,
-    ) -> Result<bool, Fatal> {
+    fn has_successor(&self, id: FileId, record: &Record, path: &RelPath) -> Result<bool, Fatal> {
         Ok(match self.index.resolve(path)? {
             Some(there) => there != id && self.directory_in_log(path)?.is_none(),
             None => path.split().is_some_and(|(_, name)| makes_backup(&name, &record.name)),

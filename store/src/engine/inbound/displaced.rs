@@ -51,7 +51,8 @@ pub(super) fn verifies(dir: &Dir, name: &Name, content: ContentId, size: u64) ->
 
 /// The metadata of an open file, if it has no [`writers`] and [`verifies`].
 pub(super) fn stat_if_closed_with(
-    (dir, name): (&Dir, &Name),
+    dir: &Dir,
+    name: &Name,
     file: &File,
     content: ContentId,
     size: u64,

@@ -52,7 +52,8 @@ impl DisplacedHashes {
             let checks = contents.iter().copied().map(ContentCheck::new).collect();
             Begun { stat, offset: 0, checks }
         });
-        let (mut buffer, end) = (vec![0; PIECE_BYTES], begun.offset + STEP_BYTES);
+        let mut buffer = vec![0; PIECE_BYTES];
+        let end = begun.offset + STEP_BYTES;
         while begun.offset < end {
             match file.read_at(&mut buffer, begun.offset) {
                 Ok(0) => {

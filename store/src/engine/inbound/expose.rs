@@ -27,7 +27,7 @@ impl Engine {
         let parent = self.directory(record.parent)?;
         self.await_swap(parent, record)?;
         let dir = self.dir_step(parent)?;
-        if self.fill_empty_file((parent, &dir), id, record)? {
+        if self.fill_empty_file(parent, &dir, id, record)? {
             return Ok(());
         }
         if self.row_at(parent, &record.name)?.is_some_and(|(_, row)| row.base.is_some())
@@ -41,18 +41,20 @@ impl Engine {
             return self.join_directory(joined, id, record);
         }
         let local = self.rows.new_id();
-        self.expose_new(local, (parent, &dir), id, record)
+        self.expose_new(local, parent, &dir, id, record)
     }
 
     /// Moves a new file from staging to a free name, for this row.
     pub(in crate::engine) fn expose_new(
         &mut self,
         local: LocalId,
-        (parent, dir): (LocalId, &Dir),
+        parent: LocalId,
+        dir: &Dir,
         id: FileId,
         record: &Record,
     ) -> Placing<()> {
-        let (of, is_labelled) = (self.properties_of(id, record)?, self.disk.folder.is_labelled());
+        let of = self.properties_of(id, record)?;
+        let is_labelled = self.disk.folder.is_labelled();
         let mut staged = self.stage_new(id, record)?;
         match self.disk.staging.inherit_from_directory(&staged.name, &of, dir, is_labelled) {
             Ok(None) => {}
@@ -83,7 +85,7 @@ impl Engine {
             self.free_name(parent, &record.name, None)?;
         }
         // If this fails, the directory stays in its hold, so that a decision about that includes it.
-        self.expose_new(local, (parent, &dir), id, &record)?;
+        self.expose_new(local, parent, &dir, id, &record)?;
         self.pending.forget_deletion(local);
         Ok(())
     }
@@ -133,7 +135,7 @@ impl Engine {
             return Ok(());
         };
         let dir = self.dir_step(row.parent)?;
-        self.patch_in_place((local, &row), id, record, &dir)?;
+        self.patch_in_place(local, &row, id, record, &dir)?;
         let mut of = self.properties_of(id, record)?;
         let mut staged = self.stage_any(id, record).inspect_err(|why| {
             if let (WaitReason::Content(_), Some(basis)) = (why, large_content(&old_base.view.body))
@@ -163,9 +165,9 @@ impl Engine {
         };
         if old_seen.stat.kind == Kind::Directory {
             self.note_intent(local, &new).inspect_err(|_| self.unstage(&staged))?;
-            return self.put_for_directory(local, new, (&dir, &staged), (id, record));
+            return self.put_for_directory(local, new, &dir, &staged, id, record);
         }
-        let cleared = self.clear_for_version((local, &row), (id, record), &staged.name);
+        let cleared = self.clear_for_version(local, &row, id, record, &staged.name);
         let held = match cleared.inspect_err(|_| self.unstage(&staged))? {
             Some(Cleared::Locked(locked)) => {
                 let target = WriteTarget { id, record: record.clone(), staged, row };
@@ -176,11 +178,11 @@ impl Engine {
         };
         self.note_intent(local, &new).inspect_err(|_| self.unstage(&staged))?;
         let written = self.was_written(local, &row, &dir);
-        if let Some(reason) = self.await_git(&dir, (row.parent, &row.name), &old_seen.stat)? {
+        if let Some(reason) = self.await_git(&dir, row.parent, &row.name, &old_seen.stat)? {
             self.unstage(&staged);
             return Err(reason.into());
         }
-        let database = self.swap(&dir, (&row, held), &staged)?;
+        let database = self.swap(&dir, &row, held, &staged)?;
         let out = self.disk.staging.look(&staged.name);
         let was = new.base.as_ref().map(|base| base.view.place.clone());
         let displaced = staged.name.clone();
@@ -194,7 +196,7 @@ impl Engine {
             view: View { place: was.unwrap_or(old_base.view.place), ..old_base.view },
             ..old_base
         };
-        if !self.retire_database((local, database), &displaced, &out, Some(&base))? {
+        if !self.retire_database(local, database, &displaced, &out, Some(&base))? {
             self.retire(&displaced, &out, Some(base), written)?;
         }
         Ok(())
@@ -204,7 +206,8 @@ impl Engine {
     fn swap(
         &mut self,
         dir: &Dir,
-        (row, held): (&Placed, Option<HeldDatabase>),
+        row: &Placed,
+        held: Option<HeldDatabase>,
         staged: &Staged,
     ) -> Placing<Option<DetachedDatabase>> {
         let database = self.detach_database(row, held).inspect_err(|_| self.unstage(staged))?;
@@ -237,7 +240,8 @@ impl Engine {
             self.disk.staging.inherit(&staged.name, wanted, dir, name, &old.stat, &old.xattrs)?;
         if let Some(ids) = inherited.owner {
             staged.has_users_owner = ids != old.stat.ids() && ids != staged.stat.ids();
-            (staged.stat.uid, staged.stat.gid) = (ids.uid, ids.gid);
+            staged.stat.uid = ids.uid;
+            staged.stat.gid = ids.gid;
         }
         staged.stat.mode = inherited.mode.unwrap_or(staged.stat.mode);
         staged.has_users_attributes = inherited.has_users_attributes;
@@ -266,8 +270,10 @@ impl Engine {
         &mut self,
         local: LocalId,
         new: Placed,
-        (dir, staged): (&Dir, &Staged),
-        (id, record): (FileId, &Record),
+        dir: &Dir,
+        staged: &Staged,
+        id: FileId,
+        record: &Record,
     ) -> Placing<()> {
         let name = &new.name;
         let removed = self.remove_directory(local, dir, name)?;

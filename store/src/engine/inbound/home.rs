@@ -72,8 +72,8 @@ impl Engine {
             if let Some(last) = touch.before.as_ref().filter(|it| it.body == Body::Directory)
                 && deleted.len() < DELETED_MAX
             {
-                let (parent, attributes) =
-                    (Trace::File(last.parent), Some(last.attributes.clone()));
+                let parent = Trace::File(last.parent);
+                let attributes = Some(last.attributes.clone());
                 deleted.insert(touch.id, LastPlace { parent, name: last.name.clone(), attributes });
             }
         }
@@ -108,7 +108,8 @@ impl Engine {
         if let Some(path) = self.path_of_row(id)? {
             return Ok(Some(path));
         }
-        let (mut names, mut at) = (Vec::new(), id);
+        let mut names = Vec::new();
+        let mut at = id;
         let top = loop {
             let Some(row) = self.row(at)?.filter(|_| names.len() < DEPTH_MAX) else { break None };
             if row.parent == LocalId::QUARANTINE {

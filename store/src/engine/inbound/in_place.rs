@@ -32,7 +32,8 @@ impl Engine {
     /// it was never closed. Returns whether there is such a file.
     pub(super) fn fill_empty_file(
         &mut self,
-        (parent, dir): (LocalId, &Dir),
+        parent: LocalId,
+        dir: &Dir,
         id: FileId,
         record: &Record,
     ) -> Placing<bool> {
@@ -45,7 +46,8 @@ impl Engine {
         if self.row_at(parent, &record.name)?.is_some() {
             return Ok(false);
         }
-        let (staged, now_ms) = (self.stage_any(id, record)?, self.clock.now_ms);
+        let staged = self.stage_any(id, record)?;
+        let now_ms = self.clock.now_ms;
         let version = StagedVersion {
             staging: &self.disk.staging,
             name: &staged.name,
@@ -71,8 +73,8 @@ impl Engine {
                 _ => Ok(false),
             };
         };
-        let (mut row, seen) =
-            (self.new_row(parent, id, record, &staged), self.seen(stamp.database, None, None));
+        let mut row = self.new_row(parent, id, record, &staged);
+        let seen = self.seen(stamp.database, None, None);
         if let Some(base) = &mut row.base {
             base.view.attributes = seen.attributes();
         }
@@ -150,8 +152,10 @@ impl Engine {
         };
         self.databases.forget(local);
         if let (Some(seen), Some(base)) = (&mut row.seen, &mut row.base) {
-            (seen.stat, seen.body) = (stat, Some(record.body.clone()));
-            (base.view.body, base.version) = (record.body.clone(), record.version.clone());
+            seen.stat = stat;
+            seen.body = Some(record.body.clone());
+            base.view.body = record.body.clone();
+            base.version = record.version.clone();
             // The time of the write is no edit.
             base.view.attributes.mtime = stat.mtime;
         }
@@ -190,8 +194,8 @@ impl Engine {
     /// Releases a database, and has the staged file turned into the version that it had.
     fn keep_former_version(&mut self, written: WrittenDatabase, staged: &Staged) {
         // Under its staged name, a start would take the half-changed file for an edit.
-        let (staging, name) =
-            (&self.disk.staging, Name::made(format!("{FORMER_DATABASE}.{}", staged.stat.ino)));
+        let staging = &self.disk.staging;
+        let name = Name::made(format!("{FORMER_DATABASE}.{}", staged.stat.ino));
         let moved = staging
             .reopen()
             .and_then(|own| staging.rename_no_replace(&staged.name, staging, &name).map(|()| own));

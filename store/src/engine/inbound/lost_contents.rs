@@ -128,7 +128,8 @@ impl Engine {
 
     /// Lets the files that wait for lost contents go on without them.
     fn end_lost_contents(&mut self) -> Result<(), Fatal> {
-        let (mut ended, mut first) = (0, None);
+        let mut ended = 0;
+        let mut first = None;
         for (content, rounds) in self.inbound.content_search.lost() {
             for id in self.inbound.stuck.waiting_for(content) {
                 let Some(record) = self.index.record(id)? else { continue };
@@ -176,7 +177,8 @@ impl Engine {
             return Ok(false);
         }
         let agreed = self.agreed_of(&record);
-        (base.view.body, base.version) = (agreed.view.body, agreed.version);
+        base.view.body = agreed.view.body;
+        base.version = agreed.version;
         self.set_row(local, Some(&row))?;
         self.settle(local)?;
         Ok(true)

@@ -161,7 +161,8 @@ impl Engine {
             *base = Base::superseded(base.id, view);
         } else if self.row_of(winner)?.is_none() {
             // The file was new to the log, but its name was not: it is an old version of the file that has the name.
-            let (attributes, place) = (facts.attributes.clone(), self.place_of_facts(facts)?);
+            let attributes = facts.attributes.clone();
+            let place = self.place_of_facts(facts)?;
             row.base = Some(Base::superseded(winner, View { body, attributes, place }));
         }
         Ok(())

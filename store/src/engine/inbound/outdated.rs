@@ -103,7 +103,8 @@ impl Engine {
     /// Whether the row of a file may have a change that began before the log's current version.
     fn is_behind_local_change(&self, id: FileId) -> Result<bool, Fatal> {
         let Some(local) = self.row_of(id)? else { return Ok(false) };
-        let (is_unsettled, has_scanned) = (self.pending.is_unsettled(local), self.has_scanned());
+        let is_unsettled = self.pending.is_unsettled(local);
+        let has_scanned = self.has_scanned();
         if !is_unsettled && has_scanned {
             return Ok(false);
         }

@@ -85,7 +85,8 @@ impl Engine {
         for note in std::mem::take(&mut self.outbound.refused) {
             // A new file that was deleted since has lost its row, but its deletion may have to be sent now.
             for ProposedRow { id, facts, .. } in note.rows.iter().flatten() {
-                let (parent, name) = (facts.parent, facts.name.clone());
+                let parent = facts.parent;
+                let name = facts.name.clone();
                 if self.row(*id)?.is_none()
                     && self.file_of(parent)?.is_some()
                     && self.row_at(parent, &name)?.is_none()
@@ -137,7 +138,8 @@ impl Engine {
             (OperationKind::Attributes, Some(base)) => {
                 let mut states = self.occupants(sought)?;
                 states.extend(self.index.record(base.id)?.map(|record| (base.id, record.into())));
-                let (known, sent) = (&base.view.attributes, &sought.facts.attributes);
+                let known = &base.view.attributes;
+                let sent = &sought.facts.attributes;
                 states.retain(|(file, _)| *file == base.id);
                 (states.iter().any(|(_, it)| has_attributes(&it.attributes, known, sent)), base.id)
             }

@@ -107,7 +107,8 @@ impl PatchWrites {
 ///
 /// It is opened by a name in staging, so that the writes raise no events. Those would have the whole file read again.
 pub(super) fn open_quietly(
-    (dir, name): (&Dir, &Name),
+    dir: &Dir,
+    name: &Name,
     expected: &Stat,
     link: &Scratch,
 ) -> Option<File> {
@@ -123,7 +124,8 @@ pub(super) fn open_quietly(
 /// only the page cache has.
 pub(super) fn write_in_place(
     store: &PatchStore,
-    (dir, file): (&Dir, &File),
+    dir: &Dir,
+    file: &File,
     from: &OpenVersion,
     to: &OpenVersion,
 ) -> Result<Stat, PatchError> {

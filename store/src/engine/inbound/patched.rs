@@ -59,7 +59,8 @@ impl Engine {
     /// Begins to write a patched version into the file of a row, if it may be.
     pub(super) fn patch_in_place(
         &mut self,
-        (local, row): (LocalId, &Placed),
+        local: LocalId,
+        row: &Placed,
         id: FileId,
         record: &Record,
         dir: &Dir,
@@ -76,7 +77,7 @@ impl Engine {
             // RACE: the patch may arrive at any moment. A second look, for staging, would then copy the whole file.
             let is_missing = content.is_tree() && !self.look_in_staging(content).surely_exists();
             return if is_missing {
-                Err(self.fetch_patch((id, record), Some(row), (content, size)).into())
+                Err(self.fetch_patch(id, record, Some(row), content, size).into())
             } else {
                 Ok(())
             };
@@ -97,8 +98,7 @@ impl Engine {
             return Ok(());
         }
         let staging = self.shared_staging()?;
-        let Some(file) = open_quietly((dir, &row.name), &seen.stat, &store.scratch(&staging))
-        else {
+        let Some(file) = open_quietly(dir, &row.name, &seen.stat, &store.scratch(&staging)) else {
             let since_ms =
                 *self.inbound.patch_writes.open_since_ms.entry(id).or_insert(self.clock.now_ms);
             return if self.clock.now_ms < since_ms + CLOSE_WAIT_MS {
@@ -108,8 +108,7 @@ impl Engine {
             };
         };
         self.inbound.patch_writes.open_since_ms.remove(&id);
-        let job =
-            self.start_patch_job(move || write_in_place(&store, (&staging, &file), &from, &to));
+        let job = self.start_patch_job(move || write_in_place(&store, &staging, &file, &from, &to));
         self.inbound.patch_writes.add_in_place(
             id,
             InPlace { local, row: row.clone(), record: record.clone() },
@@ -123,7 +122,8 @@ impl Engine {
         &mut self,
         id: FileId,
         record: &Record,
-        (version, size): (ContentId, u64),
+        version: ContentId,
+        size: u64,
     ) -> Result<(), WaitReason> {
         let store = self.disk.history.patches().clone();
         // If the rows cannot be read, the next step of placing ends the node.
@@ -131,7 +131,7 @@ impl Engine {
             self.row_of(id).ok().flatten().and_then(|local| Some((local, self.row(local).ok()??)));
         let Some(opened) = store.open_version(version) else {
             let row = row.as_ref().map(|(_, row)| row);
-            return Err(self.fetch_patch((id, record), row, (version, size)));
+            return Err(self.fetch_patch(id, record, row, version, size));
         };
         if self.inbound.patch_writes.builds(id) {
             return Err(WaitReason::Patching);
@@ -161,9 +161,11 @@ impl Engine {
     /// Asks for a version that the store lacks, as a patch for the version in the row.
     fn fetch_patch(
         &mut self,
-        (id, record): (FileId, &Record),
+        id: FileId,
+        record: &Record,
         row: Option<&Placed>,
-        (version, size): (ContentId, u64),
+        version: ContentId,
+        size: u64,
     ) -> WaitReason {
         if !self.contents.transfers.fetching.contains(&version)
             && let Ok(Some(path)) = self.index.path_of(id)
@@ -209,7 +211,8 @@ impl Engine {
                 self.try_place(id)?;
             }
         }
-        let (writes, unplaced) = (&mut self.inbound.patch_writes, &self.inbound.unplaced);
+        let writes = &mut self.inbound.patch_writes;
+        let unplaced = &self.inbound.unplaced;
         writes.built.retain(|id, _| unplaced.since_of(*id).is_some());
         writes.open_since_ms.retain(|id, _| unplaced.since_of(*id).is_some());
         Ok(())
@@ -247,7 +250,8 @@ impl Engine {
                 Stat { mode: seen.stat.mode, uid: seen.stat.uid, gid: seen.stat.gid, ..stat };
             self.lifecycle.racy.was_read(*local);
         }
-        (base.view.body, base.version) = (record.body.clone(), record.version.clone());
+        base.view.body = record.body.clone();
+        base.version = record.version.clone();
         // The time of the write is no edit.
         base.view.attributes.mtime = stat.mtime;
         self.inbound.placed_count += 1;

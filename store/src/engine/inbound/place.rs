@@ -229,7 +229,8 @@ impl Engine {
         if self.inbound.patch_writes.writes(id) {
             return Err(WaitReason::Patching.into());
         }
-        let (record, local) = (self.index.record(id)?, self.row_of(id)?);
+        let record = self.index.record(id)?;
+        let local = self.row_of(id)?;
         if self.place_ignored(id, record.as_ref(), local)?
             || self.place_side_file(record.as_ref(), local)?
         {
@@ -389,7 +390,8 @@ impl Engine {
 
     /// The row of a directory of the log. The directory is made if it is missing on this disk.
     pub(super) fn directory(&mut self, id: FileId) -> Placing<LocalId> {
-        let (mut missing, mut at) = (Vec::new(), id);
+        let mut missing = Vec::new();
+        let mut at = id;
         let top = loop {
             if let Some(local) = self.row_of(at)?
                 && (local == LocalId::ROOT || self.seen_stat(local)?.is_some())
@@ -490,7 +492,7 @@ impl Engine {
         let body = seen.body.clone().filter(|_| seen.stat.same_content_hint(&stat));
         let seen = Seen { body: None, ..seen };
         let seen = self.seen(stat, body, Some(&seen));
-        if !self.retire_database((local, database), &out, &seen, row.base.as_ref())? {
+        if !self.retire_database(local, database, &out, &seen, row.base.as_ref())? {
             self.retire(&out, &seen, row.base, written)?;
         }
         Ok(())

@@ -99,7 +99,7 @@ impl Engine {
             Err(FolderError::Other { .. } | FolderError::Unstable(_)) => return false,
             Err(_) => return size > INLINE_BYTES_MAX && self.keep_in_history(name, content),
         };
-        let Some(stat) = stat_if_closed_with((staging, name), &file, content, size) else {
+        let Some(stat) = stat_if_closed_with(staging, name, &file, content, size) else {
             return false;
         };
         let open = OpenEntry { file, stat };
@@ -541,10 +541,10 @@ impl Engine {
         let Found::Present(names) = from.names() else { return Ok(()) };
         let mut staying = 0;
         for name in &names {
-            if self.would_be_unignored((id, &from), name, (into, &to))? {
+            if self.would_be_unignored(id, &from, name, into, &to)? {
                 staying += 1;
             } else {
-                self.hand_over(id, name, &from, (into, &to))?;
+                self.hand_over(id, name, &from, into, &to)?;
             }
         }
         if staying > 0 && staying == names.len() {
@@ -566,7 +566,8 @@ impl Engine {
         directory: LocalId,
         name: &Name,
         from: &Dir,
-        (into, to): (LocalId, &Dir),
+        into: LocalId,
+        to: &Dir,
     ) -> Result<(), Fatal> {
         let known = self.row_at(directory, name)?;
         if let Some((id, _)) = &known
@@ -594,7 +595,7 @@ impl Engine {
             }
             return Ok(());
         }
-        match self.move_beside((from, name), (into, to), name) {
+        match self.move_beside(from, name, into, to, name) {
             Ok(beside) => self.handed_over(known, into, &beside),
             Err(errno) => self.keep(directory, Quarantined::Failed(errno)),
         }
@@ -608,7 +609,8 @@ impl Engine {
         name: &Name,
     ) -> Result<(), Fatal> {
         let Some((id, mut row)) = known else { return self.ask_examine(into, name) };
-        (row.parent, row.name) = (into, name.clone());
+        row.parent = into;
+        row.name = name.clone();
         self.set_row(id, Some(&row))?;
         if row.seen.is_some_and(|seen| seen.stat.kind == Kind::Directory) {
             // The watcher has not reported its contents here.

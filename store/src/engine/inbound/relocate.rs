@@ -125,7 +125,9 @@ impl Engine {
         let dir = self.dir_step(row.parent)?;
         self.await_databases_below(local, &row)?;
         let _database = self.hold_for_eviction(local, &row)?;
-        let (parent, old, before) = (row.parent, row.name.clone(), row.clone());
+        let parent = row.parent;
+        let old = row.name.clone();
+        let before = row.clone();
         let name = self.quarantine_name(local, &row);
         let row = evicted(row, name);
         debug_assert_eq!(row.state(), RowState::Evicted, "only a file of the log waits for a name");
@@ -133,19 +135,19 @@ impl Engine {
         if let Err(error) = dir.rename_no_replace(&old, &self.disk.quarantine, &row.name) {
             return self.examine_and_wait(error, parent, &old);
         }
-        let took = verify_rename((&self.disk.quarantine, &row.name), (&dir, &before));
+        let took = verify_rename(&self.disk.quarantine, &row.name, &dir, &before);
         if let Moved::Unknown(error) = took {
             return Err(WaitReason::Blocked(error).into());
         }
         if took != Moved::Expected {
             if took == Moved::Other {
-                self.give_back_stranger(&row.name, (parent, &dir), &old)?;
+                self.give_back_stranger(&row.name, parent, &dir, &old)?;
             }
             self.ask_examine(parent, &old)?;
             return Err(WaitReason::Look(parent, old).into());
         }
         if let Ok(quarantine) = self.dir(LocalId::QUARANTINE) {
-            self.rename_followed(&before, (&quarantine, &row.name))?;
+            self.rename_followed(&before, &quarantine, &row.name)?;
         }
         self.set_row(local, Some(&row))?;
         // If another row comes to stand for its file, only the sweep takes it out of quarantine again.
@@ -208,7 +210,7 @@ impl Engine {
                 return Err(WaitReason::Row(local).into());
             }
             let from = self.dir_step(row.parent)?;
-            let database = self.hold_for_move((local, &row), (&to, record))?;
+            let database = self.hold_for_move(local, &row, &to, record)?;
             let mut moved = Placed { parent, name: record.name.clone(), ..row.clone() };
             moved.base = row.base.clone().map(|base| with_place(base, record));
             self.note_intent(local, &moved)?;
@@ -223,7 +225,7 @@ impl Engine {
                 }
                 return self.examine_and_wait(error, parent, &record.name);
             }
-            let took = verify_rename((&to, &record.name), (&from, &row));
+            let took = verify_rename(&to, &record.name, &from, &row);
             if let Moved::Unknown(error) = took {
                 return Err(WaitReason::Blocked(error).into());
             }
@@ -242,11 +244,11 @@ impl Engine {
             if let Some(database) = database {
                 database.moved(&from, (&to, &record.name));
             }
-            self.rename_followed(&row, (&to, &record.name))?;
+            self.rename_followed(&row, &to, &record.name)?;
             self.pending.release(local);
             row = moved;
         }
-        self.relocated(local, row, (parent, &to), record)
+        self.relocated(local, row, parent, &to, record)
     }
 
     /// Writes the row of a file that is at its path in the log now.
@@ -254,7 +256,8 @@ impl Engine {
         &mut self,
         local: LocalId,
         mut row: Placed,
-        (parent, to): (LocalId, &Dir),
+        parent: LocalId,
+        to: &Dir,
         record: &Record,
     ) -> Placing<()> {
         row.base = row.base.map(|base| with_place(base, record));

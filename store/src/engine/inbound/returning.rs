@@ -49,9 +49,10 @@ impl Engine {
         if !self.may(Activity::Place) {
             return self.keep(id, Quarantined::Returning(None));
         }
-        let (home, mut unfinished) = (self.home_on_disk(id, &row)?, Unfinished::new());
+        let home = self.home_on_disk(id, &row)?;
+        let mut unfinished = Unfinished::new();
         let returned = match or_waits(self.open_home(&home, &mut unfinished))? {
-            Ok(station) => self.move_home((id, row), &station, &home.name),
+            Ok(station) => self.move_home(id, row, &station, &home.name),
             Err(WaitReason::Blocked(error)) => self.keep(id, Quarantined::returning(error.errno())),
             Err(_) => self.keep(id, Quarantined::Returning(None)),
         };
@@ -75,7 +76,8 @@ impl Engine {
 
     fn move_home(
         &mut self,
-        (id, mut row): (LocalId, Placed),
+        id: LocalId,
+        mut row: Placed,
         to: &Station,
         name: &Name,
     ) -> Result<(), Fatal> {
@@ -93,7 +95,7 @@ impl Engine {
         }
         let names = keeps_name.then(|| name.clone()).into_iter();
         let names = names.chain(self.copy_names(&to.path, name, self.is_directory(id)?));
-        let name = match move_to_first_free((&self.disk.quarantine, &row.name), &to.dir, names) {
+        let name = match move_to_first_free(&self.disk.quarantine, &row.name, &to.dir, names) {
             Ok(name) => name,
             Err(errno) => return self.keep(id, Quarantined::returning(errno)),
         };
@@ -205,13 +207,15 @@ impl Engine {
     /// Moves a file to a free name like that of a conflict copy of `stood`. Returns the name.
     pub(in crate::engine) fn move_beside(
         &self,
-        (from, name): (&Dir, &Name),
-        (into, to): (LocalId, &Dir),
+        from: &Dir,
+        name: &Name,
+        into: LocalId,
+        to: &Dir,
         stood: &Name,
     ) -> Result<Name, Errno> {
         let parent = self.home_path(into).map_err(|_| Errno::IO)?.ok_or(Errno::NOENT)?;
         let is_directory = from.look(name).is_surely(|stat| stat.kind == Kind::Directory);
-        move_to_first_free((from, name), to, self.copy_names(&parent, stood, is_directory))
+        move_to_first_free(from, name, to, self.copy_names(&parent, stood, is_directory))
     }
 
     /// The names that a conflict copy of this node may get, in order.
@@ -223,7 +227,8 @@ impl Engine {
     ) -> impl Iterator<Item = Name> + use<'a> {
         let names =
             CopyNames::new((parent, name), is_directory, self.index.level(), self.index.rules());
-        let (node, index) = (self.name.clone(), self.index.position().index);
+        let node = self.name.clone();
+        let index = self.index.position().index;
         (1..=CONFLICT_TRIES_MAX).filter_map(move |number| names.name(&node, index, number))
     }
 
@@ -232,10 +237,11 @@ impl Engine {
     pub(in crate::engine) fn give_back_stranger(
         &mut self,
         kept: &Name,
-        (parent, dir): (LocalId, &Dir),
+        parent: LocalId,
+        dir: &Dir,
         name: &Name,
     ) -> Result<(), Fatal> {
-        if let Ok(beside) = self.move_beside((&self.disk.quarantine, kept), (parent, dir), name) {
+        if let Ok(beside) = self.move_beside(&self.disk.quarantine, kept, parent, dir, name) {
             return self.ask_examine(parent, &beside);
         }
         // It cannot go back now: the sweep of the quarantine returns it.
@@ -244,7 +250,8 @@ impl Engine {
 }
 
 fn move_to_first_free(
-    (from, name): (&Dir, &Name),
+    from: &Dir,
+    name: &Name,
     to: &Dir,
     names: impl Iterator<Item = Name>,
 ) -> Result<Name, Errno> {

@@ -133,7 +133,8 @@ impl Engine {
             && self.inbound.incoming.remove_in_doubt(*content)
             && self.disk.staging.unlink(&whole_name(*content)).is_ok()
         {
-            let (content, author) = (*content, self.me);
+            let content = *content;
+            let author = self.me;
             self.out.push_back(Outgoing::Content(ContentCommand::Adopted { content, author }));
         }
     }
@@ -141,7 +142,8 @@ impl Engine {
     /// Writes a small content to staging under its hash, where [`Self::stage`] finds it.
     fn stash(&mut self, content: ContentId, data: &[u8]) -> Result<(), FolderError> {
         let name = whole_name(content);
-        let (properties, xattrs) = (Properties::OURS, Xattrs::NONE);
+        let properties = Properties::OURS;
+        let xattrs = Xattrs::NONE;
         let new = NewFile { bytes: data, properties, xattrs };
         #[cfg(test)]
         if self.disk.space.refuses {
@@ -165,7 +167,8 @@ impl Engine {
     /// from memory needs no name by which a start could tell the two apart. This saves a rename.
     pub(super) fn stage_new(&mut self, id: FileId, record: &Record) -> Result<Staged, WaitReason> {
         let Body::File { content, .. } = record.body else { return self.stage_any(id, record) };
-        let (properties, xattrs) = (self.properties_of(id, record)?, &record.attributes.xattrs);
+        let properties = self.properties_of(id, record)?;
+        let xattrs = &record.attributes.xattrs;
         let Some(bytes) = self.inbound.incoming.get(id, content) else {
             return self.stage_any(id, record);
         };
@@ -309,12 +312,11 @@ impl Engine {
         }
         let whole = whole_name(content);
         if content.is_tree() && !self.look_in_staging(content).surely_exists() {
-            self.stage_patched(id, record, (content, size))?;
+            self.stage_patched(id, record, content, size)?;
         }
         if self.look_in_staging(content).is_surely(|stat| stat.size == size) {
             let synced = self.sync_old_version(&whole, record, size).map_err(WaitReason::Blocked);
-            match synced
-                .and_then(|()| self.take_staged(&whole, name, (properties, xattrs), content))
+            match synced.and_then(|()| self.take_staged(&whole, name, properties, xattrs, content))
             {
                 // RACE: the content worker removed it in between, for example because an offer was settled: it is
                 // fetched from another node, and nothing is blocked.
@@ -364,7 +366,8 @@ impl Engine {
         &self,
         whole: &Name,
         name: Name,
-        (properties, xattrs): (Properties, &Xattrs),
+        properties: Properties,
+        xattrs: &Xattrs,
         content: ContentId,
     ) -> Result<Staged, WaitReason> {
         let made = take_whole(&self.disk.staging, whole, &name, (properties, xattrs));
@@ -416,7 +419,8 @@ impl Engine {
     /// Writes a small content to history that only the log has.
     pub(in crate::engine) fn keep_bytes(&mut self, content: ContentId, data: &[u8]) {
         let name = Name::made(format!("k.{content}"));
-        let (properties, xattrs) = (Properties::OURS, Xattrs::NONE);
+        let properties = Properties::OURS;
+        let xattrs = Xattrs::NONE;
         let new = NewFile { bytes: data, properties, xattrs };
         match self.disk.staging.write_new(&name, new) {
             Ok(_) | Err(FolderError::Exists(_)) => {

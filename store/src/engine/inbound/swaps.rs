@@ -156,8 +156,10 @@ impl Engine {
             }
         }
         let Some(row) = self.row(local)? else { return Ok(None) };
-        let (from, to) = (self.dir_step(row.parent)?, self.dir_step(parent)?);
-        let (source, target) = (self.dir_step(other)?, self.dir_step(local)?);
+        let from = self.dir_step(row.parent)?;
+        let to = self.dir_step(parent)?;
+        let source = self.dir_step(other)?;
+        let target = self.dir_step(local)?;
         let mut moved = Placed { parent, name: record.name.clone(), ..row.clone() };
         if let Some(base) = &mut moved.base {
             base.view.place = place_in_log(record);
@@ -178,10 +180,10 @@ impl Engine {
         }
         self.pending.release(local);
         self.set_row(local, Some(&moved))?;
-        self.move_entries((Some(other), &source), (local, &target), MERGED_DEPTH_MAX)?;
+        self.move_entries(Some(other), &source, local, &target, MERGED_DEPTH_MAX)?;
         if from.rmdir(&row.name).is_ok() {
             self.drop_merged(other)?;
-        } else if let Ok(name) = self.move_beside((&from, &row.name), (parent, &to), &record.name) {
+        } else if let Ok(name) = self.move_beside(&from, &row.name, parent, &to, &record.name) {
             // RACE: a program wrote to it meanwhile, or an entry could not be moved. The rest is replicated under a name
             // like that of a conflict copy.
             self.pending.end_missing(other);
@@ -201,7 +203,8 @@ impl Engine {
     }
 
     fn fit(&mut self, from: LocalId, into: LocalId) -> Result<Fit, Fatal> {
-        let (mut pairs, mut room) = (vec![(from, into, 1)], MERGED_ENTRIES_MAX);
+        let mut pairs = vec![(from, into, 1)];
+        let mut room = MERGED_ENTRIES_MAX;
         while let Some((from, into, depth)) = pairs.pop() {
             let (source, target) = match self.open_pair(from, into)? {
                 Ok(both) => both,
@@ -212,7 +215,8 @@ impl Engine {
             };
             room -= names.len();
             for name in names {
-                let (entry, same) = (self.row_at(from, &name)?, self.row_at(into, &name)?);
+                let entry = self.row_at(from, &name)?;
+                let same = self.row_at(into, &name)?;
                 // An entry with a local change moves along: that change may be waiting for this merge.
                 if let Some((id, row @ Placed { base: Some(base), .. })) = &entry
                     && !self.pending.is_queued(*id)
@@ -271,8 +275,10 @@ impl Engine {
     /// Moves the entries of one directory into another, with their rows. What cannot be moved stays.
     fn move_entries(
         &mut self,
-        (from, source): (Option<LocalId>, &Dir),
-        (into, target): (LocalId, &Dir),
+        from: Option<LocalId>,
+        source: &Dir,
+        into: LocalId,
+        target: &Dir,
         depth: usize,
     ) -> Result<(), Fatal> {
         self.directory_written(into);
@@ -290,7 +296,7 @@ impl Engine {
                 && let (Ok(below), Ok(beside)) = (source.open_dir(&name), target.open_dir(&name))
             {
                 let entry = entry.map(|(id, _)| id);
-                self.move_entries((entry, &below), (same, &beside), depth - 1)?;
+                self.move_entries(entry, &below, same, &beside, depth - 1)?;
                 if let (Ok(()), Some(id)) = (source.rmdir(&name), entry) {
                     self.drop_merged(id)?;
                 }

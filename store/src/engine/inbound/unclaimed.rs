@@ -66,7 +66,8 @@ impl Engine {
             }
             None => None,
         };
-        let (id, seen) = (self.rows.new_id(), Some(self.seen(stat, body, None)));
+        let id = self.rows.new_id();
+        let seen = Some(self.seen(stat, body, None));
         self.pending.quarantine(id);
         self.set_row(
             id,

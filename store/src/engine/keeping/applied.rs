@@ -22,7 +22,8 @@ impl Engine {
     /// Call this for each change that is applied, before its files are placed.
     pub(in crate::engine) fn keep_applied(
         &mut self,
-        (change, outcomes): (&Change, &[Outcome]),
+        change: &Change,
+        outcomes: &[Outcome],
         touched: &[Touched],
         pruned: &[HistoryRow],
     ) -> Result<(), Fatal> {
@@ -69,7 +70,8 @@ impl Engine {
     /// In a cluster of one, keeps a spare copy of a large content that a client wrote. No other node would have it after
     /// a program overwrote the file.
     fn keep_put(&mut self, content: ContentId, size: u64) {
-        let (staging, history) = (&self.disk.staging, &self.disk.history);
+        let staging = &self.disk.staging;
+        let history = &self.disk.history;
         if !self.peers().is_empty() || !history.has_room_for_spare(size) || history.has(content) {
             return;
         }

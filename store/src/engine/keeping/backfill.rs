@@ -126,7 +126,8 @@ impl Engine {
         if backfill.versions == Pass::Done || after < backfill.missed_after {
             backfill.missed_after = after;
         }
-        (backfill.versions, backfill.from) = (Pass::After(None), self.index.position().index);
+        backfill.versions = Pass::After(None);
+        backfill.from = self.index.position().index;
         let row = postcard::to_allocvec(&backfill.missed_after).map_err(|_| Fatal::Encode)?;
         self.set_meta(VERSIONS_ROW, &row)
     }
@@ -176,8 +177,8 @@ impl Engine {
         let wanted = WantedContent { size, lack: Lack::Missing, spans: Vec::new(), failed: None };
         backfill.wanted.note(content, wanted);
         if backfill.versions == Pass::Done {
-            (backfill.versions, backfill.missed_after) =
-                (Pass::Through, self.index.position().index);
+            backfill.versions = Pass::Through;
+            backfill.missed_after = self.index.position().index;
         }
     }
 

@@ -20,7 +20,8 @@ const PRUNED: &str = "pruned";
 impl Engine {
     /// The entry after which no version lacks its bytes. During a long search it is as far as that has come.
     pub(super) fn bytes_since(&mut self) -> Result<Horizon, Fatal> {
-        let (placed, removals) = (self.placed_index(), self.disk.history.removals());
+        let placed = self.placed_index();
+        let removals = self.disk.history.removals();
         let state = &mut self.keeping.completeness;
         if state.search.is_none() {
             if std::mem::replace(&mut state.removals, removals) != removals {

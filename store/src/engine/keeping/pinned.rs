@@ -37,7 +37,8 @@ impl Engine {
         self.search_gap()?;
         self.backfill_tick()?;
         if self.index.snapshots().all().is_empty() && self.keeping.wanted.due_ms().is_none() {
-            (self.keeping.audit.next, self.keeping.audit.done) = (None, Some(Index::ZERO));
+            self.keeping.audit.next = None;
+            self.keeping.audit.done = Some(Index::ZERO);
             return self.disk.history.settle(|_| Ok(false));
         }
         if !self.disk.history.has_recent()
@@ -183,7 +184,8 @@ impl Engine {
 
     /// Begins to fetch the queued contents that are still wanted.
     fn fetch_pinned(&mut self, claims: &Claims) -> Result<(), Fatal> {
-        let (now_ms, is_alone) = (self.clock.now_ms, self.peers().is_empty());
+        let now_ms = self.clock.now_ms;
+        let is_alone = self.peers().is_empty();
         for _ in 0..PER_TICK {
             let Some((content, size)) = self.keeping.wanted.next() else { break };
             match self.look_for_pinned(claims, content, size)? {

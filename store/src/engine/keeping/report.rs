@@ -20,7 +20,8 @@ impl Engine {
         let bytes_since = self.bytes_since()?;
         let gaps = self.snapshot_gaps();
         let history = &self.disk.history;
-        let (allowance, pinned) = (history.allowance(), history.pinned());
+        let allowance = history.allowance();
+        let pinned = history.pinned();
         Ok(HistoryStatus {
             room_bytes: allowance.promised().bytes,
             room_objects: allowance.promised().objects,
@@ -39,8 +40,10 @@ impl Engine {
 
     /// What this node lacks of each snapshot. A copy counts once it is durable, for which this has the history synced.
     fn snapshot_gaps(&mut self) -> Vec<SnapshotGap> {
-        let (history, checked) = (&self.disk.history, self.checked_index());
-        let (mut gaps, syncs) = (Vec::new(), std::mem::take(&mut self.keeping.copy_syncs));
+        let history = &self.disk.history;
+        let checked = self.checked_index();
+        let mut gaps = Vec::new();
+        let syncs = std::mem::take(&mut self.keeping.copy_syncs);
         for snapshot in self.index.snapshots().all() {
             let mut gap = self.keeping.wanted.gap(snapshot.index, snapshot.is_copied);
             let known = syncs.get(&gap.index).copied();

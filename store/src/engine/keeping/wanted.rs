@@ -125,7 +125,8 @@ impl WantedContents {
 
     /// Ends the rest, since something has changed.
     pub(super) fn hurry(&mut self) {
-        (self.rest_ends_ms, self.pause_ms) = (0, 0);
+        self.rest_ends_ms = 0;
+        self.pause_ms = 0;
     }
 
     /// When there is work; 0 for the next tick.

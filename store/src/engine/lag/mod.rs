@@ -68,7 +68,8 @@ impl Lags {
 
     /// Takes up the services that the rules name now. Returns whether [`Self::own`] has changed.
     pub(super) fn follow(&mut self, services: Vec<Service>, now: Moment) -> bool {
-        let (mut former, mut own) = (std::mem::take(&mut self.services), Vec::new());
+        let mut former = std::mem::take(&mut self.services);
+        let mut own = Vec::new();
         for Service { directory, own_since_ms } in services {
             self.is_complete &= former.contains_key(&directory);
             let mut service = former.remove(&directory).unwrap_or_else(|| ServiceLag {
@@ -78,7 +79,8 @@ impl Lags {
             });
             let is_own = own_since_ms.is_some();
             if std::mem::replace(&mut service.is_own, is_own) != is_own {
-                (service.unsent, service.verdict) = (Oldest::default(), LagVerdict::default());
+                service.unsent = Oldest::default();
+                service.verdict = LagVerdict::default();
             }
             own.extend(own_since_ms.map(|began_ms| (directory.clone(), began_ms)));
             self.services.insert(directory, service);

@@ -12,7 +12,8 @@ const AGES_MAX: usize = 2_048;
 impl Lags {
     /// Measures all services. Each node judges its own lag, so the verdict is the same whichever node is asked.
     pub(in crate::engine) fn report(&mut self, view: &dyn LagView) -> Vec<ServiceProgress> {
-        let (ages_max, mut all) = (AGES_MAX / self.own.len().max(1), Vec::new());
+        let ages_max = AGES_MAX / self.own.len().max(1);
+        let mut all = Vec::new();
         for (directory, service) in &mut self.services {
             let mut own = service.progress(directory, self.is_complete, ages_max, view);
             let writer = if service.is_own { None } else { view.report_of_writer(directory) };

@@ -59,7 +59,8 @@ impl Lags {
         since_ms: u64,
         view: &dyn LagView,
     ) -> Result<bool, Fatal> {
-        let (paths, mut is_noted) = (view.paths_of_row(id)?, false);
+        let paths = view.paths_of_row(id)?;
+        let mut is_noted = false;
         for service in self.at(&paths).filter(|it| it.is_own) {
             service.unsent.insert(id, since_ms);
             is_noted = true;

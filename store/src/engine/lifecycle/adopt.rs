@@ -217,7 +217,8 @@ impl Engine {
 
     /// The versions in the history of the path of a row, and of the file that the log has there.
     fn versions_known(&self, row: &Placed, file: Option<FileId>) -> Result<Vec<HistoryRow>, Fatal> {
-        let (mut known, path) = (Vec::new(), self.own_path(row)?);
+        let mut known = Vec::new();
+        let path = self.own_path(row)?;
         if let Some(path) = &path {
             known = self.index.newest_history(&HistoryFilter::Path(path), VERSIONS_MAX)?;
         }

@@ -53,10 +53,12 @@ impl Engine {
         let settled = self.lifecycle.outage.is_some()
             && !self.lifecycle.checkpoint.failed
             && self.is_outage_settled()?;
-        let (bytes, now_ms) = (self.lifecycle.bytes_since_checkpoint, self.clock.now_ms);
+        let bytes = self.lifecycle.bytes_since_checkpoint;
+        let now_ms = self.clock.now_ms;
         if settled || self.lifecycle.checkpoint.due_ms(bytes).is_some_and(|due_ms| due_ms <= now_ms)
         {
-            (self.lifecycle.checkpoint.rounds, self.lifecycle.checkpoint.wanted_ms) = (0, None);
+            self.lifecycle.checkpoint.rounds = 0;
+            self.lifecycle.checkpoint.wanted_ms = None;
             self.start_sync()?;
         }
         Ok(())
@@ -66,8 +68,8 @@ impl Engine {
         if let Some(job) = self.begin_checkpoint()? {
             self.out.push_back(Outgoing::Sync(job));
         } else {
-            (self.lifecycle.checkpoint.failed, self.lifecycle.checkpoint.last_ms) =
-                (true, self.clock.now_ms);
+            self.lifecycle.checkpoint.failed = true;
+            self.lifecycle.checkpoint.last_ms = self.clock.now_ms;
             self.lifecycle.bytes_since_checkpoint = self.lifecycle.bytes_since_checkpoint.max(1);
         }
         Ok(())
@@ -198,7 +200,8 @@ impl Engine {
         self.set_meta("floor", &bytes)?;
         if std::mem::take(&mut self.lifecycle.checkpoint.settles_outage) {
             self.drop_meta("cut")?;
-            (self.lifecycle.outage, self.lifecycle.outage_span) = (None, None);
+            self.lifecycle.outage = None;
+            self.lifecycle.outage_span = None;
             self.lifecycle.unfound.clear();
         } else if let Some(Outage { time, .. }) = self.lifecycle.outage {
             // Changes of checked files are edits again, even while other files are still suspect.

@@ -56,7 +56,8 @@ impl Engine {
 
     /// Tells the log which entries it may drop, if that has changed.
     pub(in crate::engine) fn release_log(&mut self) {
-        let (durable, peers) = (self.lifecycle.kept_log.durable, self.peers());
+        let durable = self.lifecycle.kept_log.durable;
+        let peers = self.peers();
         let through = self.lifecycle.catchup.held_after().map_or(durable, |held| held.min(durable));
         let release = match self.lifecycle.kept_log.common_to(&peers) {
             Some(lacked_after) if lacked_after < through && !self.is_erasing_log() => {

@@ -67,7 +67,8 @@ fn set_aside_by_steps(
     if former.is_empty() && !has(&lost, MOVING)? {
         return Ok(());
     }
-    let (moving, kept) = (Name::made(MOVING.into()), Name::made(KEPT.into()));
+    let moving = Name::made(MOVING.into());
+    let kept = Name::made(KEPT.into());
     step()?;
     let into = made(&lost, &moving)?;
     for name in former {

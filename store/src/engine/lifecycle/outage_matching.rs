@@ -214,7 +214,8 @@ impl Engine {
                     .map(|seen| (name, seen)),
             );
         }
-        let (place, mut best) = (self.place_of(&row)?, None);
+        let place = self.place_of(&row)?;
+        let mut best = None;
         for state in states.into_iter().rev().take(HOLDERS_MAX) {
             let mut known = 0_usize;
             for (name, seen) in &entries {

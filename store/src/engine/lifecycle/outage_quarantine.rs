@@ -36,7 +36,8 @@ impl Engine {
         if self.row_of(file)?.is_some() {
             return Ok(false);
         }
-        let (id, seen) = (self.rows.new_id(), self.seen(stat, None, None));
+        let id = self.rows.new_id();
+        let seen = self.seen(stat, None, None);
         let place = Place { parent: None, name: name.clone() };
         let base = Some(Base::superseded(
             file,

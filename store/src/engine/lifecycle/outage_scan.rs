@@ -30,7 +30,8 @@ impl Engine {
         let Some(Outage { since, left, time }) = self.lifecycle.outage.clone() else {
             return Ok(());
         };
-        let (over, times) = (self.outage_over()?.unwrap_or(Index::MAX), self.outage_times(time)?);
+        let over = self.outage_over()?.unwrap_or(Index::MAX);
+        let times = self.outage_times(time)?;
         self.lifecycle.outage_span =
             self.outage_floor()?.map(|since| OutageSpan { since, over, times });
         self.forget_undone_evictions()?;

@@ -19,7 +19,8 @@ impl Engine {
     pub(in crate::engine) fn note_own_writes(
         &mut self,
         index: Index,
-        (change, outcomes): (&Change, &[Outcome]),
+        change: &Change,
+        outcomes: &[Outcome],
         touched: &[Touched],
     ) {
         if self.lifecycle.outage.is_none() {
@@ -85,7 +86,8 @@ impl Engine {
             || self.own_directory(id)?.is_some() && self.is_edit_despite_outage(row, file)?
         {
             let mut view = row.base.take().map_or_else(|| agreed.view.clone(), |base| base.view);
-            (view.body, view.attributes.mtime) = (agreed.view.body, agreed.view.attributes.mtime);
+            view.body = agreed.view.body;
+            view.attributes.mtime = agreed.view.attributes.mtime;
             row.base = Some(Base { id: file, view, version: agreed.version });
             self.lifecycle.own_writes.remove(&file);
             self.lifecycle.suspects.remove(&file);

@@ -162,7 +162,8 @@ impl Engine {
         self.detect_outage()?;
         self.lifecycle.kept_log.checkpointed(self.lifecycle.checkpoint.floor.index);
         self.require_current_protocol();
-        let (mut before, mut noted) = (BTreeMap::new(), Vec::new());
+        let mut before = BTreeMap::new();
+        let mut noted = Vec::new();
         self.load_half_set()?;
         self.load_stand_ins()?;
         for bytes in former {

@@ -54,7 +54,8 @@ impl Needs {
 impl Engine {
     /// The rows that a row waits for, through any number of others, except those that are merely earlier.
     pub(in crate::engine) fn needed_by(&self, row: LocalId) -> Result<BTreeSet<LocalId>, Fatal> {
-        let (mut needed, mut met) = (BTreeSet::new(), BTreeSet::new());
+        let mut needed = BTreeSet::new();
+        let mut met = BTreeSet::new();
         let mut open = vec![(PendingItem::Row(row), false)];
         while let Some((item, is_taken_along)) = open.pop() {
             let (tie, awaited) = self.awaited_by(item)?;

@@ -176,7 +176,8 @@ impl Engine {
             (Index::MAX, since.unwrap_or(Index::MAX))
         };
         let zone = self.zone_of_file(id)?;
-        let (inbound, order) = (&self.inbound, &mut self.order);
+        let inbound = &self.inbound;
+        let order = &mut self.order;
         // Files that were not tried yet may turn out to lack their content.
         let next = inbound
             .unplaced
@@ -262,7 +263,8 @@ impl Engine {
 
     /// The directories above a file in the log, the nearest first.
     pub(super) fn files_above(&self, id: FileId) -> Result<Vec<FileId>, Fatal> {
-        let (mut above, mut at) = (Vec::new(), id);
+        let mut above = Vec::new();
+        let mut at = id;
         while above.len() < DEPTH_MAX
             && at != FileId::ROOT
             && let Some(record) = self.index.record(at)?

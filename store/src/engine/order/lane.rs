@@ -67,7 +67,8 @@ impl<T: Copy + Ord, Detail: Copy> Lane<T, Detail> {
     pub(super) fn expect(&mut self, id: T, turn: u64, detail: Detail) {
         let file = self.files.entry(id).or_insert(LargeFile { turn, detail, transfer: None });
         self.turns.remove(&(file.turn, id));
-        (file.turn, file.detail) = (turn, detail);
+        file.turn = turn;
+        file.detail = detail;
         self.turns.insert((turn, id));
     }
 

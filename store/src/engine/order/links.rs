@@ -107,7 +107,8 @@ impl Engine {
             return Ok(Vec::new());
         };
         let path = self.path_of_row(row.parent)?.and_then(|directory| target(&directory, &to));
-        let (mut renamed, mut at) = (Vec::new(), LocalId::ROOT);
+        let mut renamed = Vec::new();
+        let mut at = LocalId::ROOT;
         for name in path.iter().flat_map(RelPath::names) {
             let Some(next) = self.tables()?.at(at, &name)? else { break };
             at = next;

@@ -272,7 +272,8 @@ impl Engine {
 
     /// The directories above a row, the nearest first.
     pub(super) fn rows_above(&self, id: LocalId) -> Result<Vec<LocalId>, Fatal> {
-        let (mut above, mut at) = (Vec::new(), id);
+        let mut above = Vec::new();
+        let mut at = id;
         while above.len() < DEPTH_MAX
             && let Some(row) = self.row(at)?
             && at != LocalId::ROOT

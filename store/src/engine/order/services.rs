@@ -102,7 +102,8 @@ impl Engine {
         let zones: Zones = services.map(|(directory, _)| directory).collect();
         let work = &mut self.order.services;
         if zones != work.zones {
-            (work.zones, work.is_outdated) = (zones.clone(), true);
+            work.zones = zones.clone();
+            work.is_outdated = true;
             self.out.push_back(Outgoing::Content(ContentCommand::Zones(zones)));
         }
         self.follow_readers();
@@ -234,7 +235,8 @@ impl Engine {
     /// service with the fewest is first.
     pub(in crate::engine) fn service_queues(&mut self) -> Result<Vec<ZoneRows>, Fatal> {
         self.update_zones()?;
-        let (work, pending) = (&mut self.order.services, &self.pending);
+        let work = &mut self.order.services;
+        let pending = &self.pending;
         work.rows.retain(|id, _| pending.is_unsettled(*id));
         work.behind_parents.clear();
         let mut queues = BTreeMap::<_, Vec<_>>::new();

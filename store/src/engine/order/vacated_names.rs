@@ -44,7 +44,7 @@ impl Engine {
                 return self.wait_for_heir_of_deleted(at);
             }
             let Some((parent, name)) = self.vacated_name(&row)? else { break };
-            if self.may_get_heir((at, &row), (parent, &name))? {
+            if self.may_get_heir(at, &row, parent, &name)? {
                 return Ok(Some(Blocker::LargeFile(self.tables()?.at(parent, &name)?)));
             }
             let Some(heir) = self.tables()?.at(parent, &name)?.filter(|heir| *heir != id) else {
@@ -80,7 +80,8 @@ impl Engine {
             // A database in use holds no other changes back, so it may not be listed.
             self.sets_off(heir)?;
         }
-        let (going_out, pending) = (&mut self.order.going_out, &self.pending);
+        let going_out = &mut self.order.going_out;
+        let pending = &self.pending;
         Ok(going_out.holds_name(heir, now_ms, |file| pending.is_offered(file)))
     }
 
@@ -98,8 +99,10 @@ impl Engine {
     /// Whether something bulky is, or may soon be, at a vacated name and can be neither offered nor proposed yet.
     fn may_get_heir(
         &mut self,
-        (id, row): (LocalId, &Placed),
-        (parent, name): (LocalId, &Name),
+        id: LocalId,
+        row: &Placed,
+        parent: LocalId,
+        name: &Name,
     ) -> Result<bool, Fatal> {
         let Some(record) = row.base.as_ref().map_or(Ok(None), |base| self.index.record(base.id))?
         else {

@@ -45,7 +45,8 @@ impl std::fmt::Debug for ApiWrite {
 
 impl ApiWrite {
     pub(in crate::engine) fn new(request: Request, op: Op) -> Self {
-        let (large, returning) = (BTreeMap::new(), BTreeSet::new());
+        let large = BTreeMap::new();
+        let returning = BTreeSet::new();
         Self { reply: request.reply, op, sent: Sent::Never, large, returning }
     }
 

@@ -125,7 +125,8 @@ fn count(number: u64) -> usize {
 impl Engine {
     /// A change of this host with so many operations was applied.
     pub(in crate::engine) fn pace_bulk(&mut self, ops: usize) -> Result<(), Fatal> {
-        let (entry, peers) = (self.index.position().index, self.peers());
+        let entry = self.index.position().index;
+        let peers = self.peers();
         for (peer, index) in self.outbound.pace.landed(entry, ops, &peers, self.clock.now_ms) {
             self.ask_peer(peer, PACES, PeerRequest::Placed { index, below: RelPath::root() })?;
         }

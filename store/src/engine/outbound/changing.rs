@@ -105,10 +105,11 @@ impl ChangingFiles {
         if let Some(file) =
             self.attempts.get_mut(&id).filter(|it| !it.newest.same_content_hint(&stat))
         {
-            (file.newest, file.changed_ms) = (stat, now_ms);
+            file.newest = stat;
+            file.changed_ms = now_ms;
             if std::mem::take(&mut file.is_offered) {
-                (file.interruptions, file.has_failed) =
-                    (file.interruptions.saturating_add(1), true);
+                file.interruptions = file.interruptions.saturating_add(1);
+                file.has_failed = true;
             }
         }
         if hint.has(Hint::HOT) {
@@ -187,7 +188,8 @@ impl ChangingFiles {
             }
             file.since_ms = file.snapshot_ms.unwrap_or(file.since_ms);
             file.travel_ms = now_ms.saturating_sub(file.since_ms);
-            (file.has_failed, file.is_offered) = (false, false);
+            file.has_failed = false;
+            file.is_offered = false;
         }
     }
 

@@ -117,7 +117,7 @@ impl Engine {
         let Some(id) = self.pending.row_of(ticket) else { return Ok(()) };
         let Some(mut row) = self.row(id)? else { return Ok(()) };
         if self.contents.snapshots.is_on_offer(id) {
-            return self.snapshot_held((id, ticket), &row, large, stat);
+            return self.snapshot_held(id, ticket, &row, large, stat);
         }
         if row.content() == Some(large.content) && self.scrubs.is_rotten(id, large.content) {
             // The sound copy of the file was offered.
@@ -132,7 +132,7 @@ impl Engine {
             return self.settle(id);
         }
         let Part { content, size, holders } = large;
-        if self.suspects_rot_in_change((id, &row), &stat, content)? {
+        if self.suspects_rot_in_change(id, &row, &stat, content)? {
             self.drop_offer(ticket);
             return self.settle(id);
         }
@@ -208,7 +208,8 @@ impl Engine {
                 Some(..=INLINE_BYTES_MAX) => self.contents.staging_gc.stashed(content),
                 Some(size) => {
                     // The content is here, so the worker answers at once.
-                    let (from, form) = (Vec::new(), FetchForm::Staged);
+                    let from = Vec::new();
+                    let form = FetchForm::Staged;
                     let fetch = ContentCommand::Fetch { content, size, from, form };
                     self.out.push_back(Outgoing::Content(fetch));
                 }

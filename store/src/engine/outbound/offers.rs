@@ -44,7 +44,8 @@ impl Engine {
         if self.needs_database_copy(row) {
             return self.copy_database_again(id);
         }
-        let (peers, quorum) = (self.peers(), self.quorum());
+        let peers = self.peers();
+        let quorum = self.quorum();
         self.offer_to(id, row, Reading::InPlace, (peers, quorum)).map(drop)
     }
 
@@ -92,7 +93,8 @@ impl Engine {
             .chain(self.transaction_tickets())
             .chain(self.cuts.sending.regroup(&self.quorum()))
         {
-            let (peers, quorum) = (peers.clone(), quorum.clone());
+            let peers = peers.clone();
+            let quorum = quorum.clone();
             let regroup = ContentCommand::Regroup { ticket, peers, quorum };
             self.out.push_back(Outgoing::Content(regroup));
         }

@@ -181,8 +181,10 @@ impl Engine {
     /// Drafts rows in this order, up to the size of a batch.
     fn draft_batch(&mut self, ids: Vec<LocalId>, draft: &mut Draft) -> Result<Drafted, Fatal> {
         let ops_max = self.outbound.pace.ops_max(self.clock.now_ms).saturating_add(draft.ops.len());
-        let (mut waiting, mut outcome) = (0, Drafted::Taken);
-        let (mut renames, sees_all) = (WaitingRenames::default(), ids.len() < OPS_MAX);
+        let mut waiting = 0;
+        let mut outcome = Drafted::Taken;
+        let mut renames = WaitingRenames::default();
+        let sees_all = ids.len() < OPS_MAX;
         for id in ids.into_iter().take(OPS_MAX) {
             if draft.ops.len() >= ops_max && self.brings_file(id)? {
                 break;
@@ -332,7 +334,8 @@ impl Engine {
         for row in flights.iter().filter_map(Flight::row) {
             since_us.extend(self.pending.send(row.id));
         }
-        let (sent_us, after) = (self.clock.now_us, self.index.position().index);
+        let sent_us = self.clock.now_us;
+        let after = self.index.position().index;
         let in_flight = InFlight { proposal: proposal.clone(), flights, since_us, sent_us, after };
         self.note_flight(Some(&in_flight));
         self.outbound.in_flight = Some(in_flight);
@@ -346,7 +349,8 @@ impl Engine {
             // A write that was never proposed can still be refused without doubt.
             return Ok(());
         }
-        let (mut written, mut later) = (WriteSet::default(), Vec::new());
+        let mut written = WriteSet::default();
+        let mut later = Vec::new();
         while let Some(mut write) = self.outbound.api_writes.pop_front() {
             if !self.joins(&write, draft.holders_mut()) {
                 later.push(write);

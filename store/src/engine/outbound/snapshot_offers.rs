@@ -36,7 +36,8 @@ impl Engine {
     pub(in crate::engine) fn read_large(
         &mut self,
         id: LocalId,
-        (row, stat): (&Placed, Stat),
+        row: &Placed,
+        stat: Stat,
         sighted: Option<Hint>,
     ) -> Result<bool, Fatal> {
         if self.contents.snapshots.is_on_offer(id) {
@@ -48,7 +49,8 @@ impl Engine {
         let now_ms = self.clock.now_ms;
         match self.contents.changing.plan(id, (stat, hint), urgency, now_ms) {
             ReadPlan::Read(reading) => {
-                let (peers, quorum) = (self.peers(), self.quorum());
+                let peers = self.peers();
+                let quorum = self.quorum();
                 if self.offer_to(id, row, reading, (peers, quorum))?.is_some() {
                     self.contents.changing.offered(id, stat, reading, now_ms);
                     if reading != Reading::InPlace {
@@ -107,7 +109,8 @@ impl Engine {
     /// A majority holds the snapshot of a row, which began when the file had this `stat`.
     pub(in crate::engine) fn snapshot_held(
         &mut self,
-        (id, ticket): (LocalId, Ticket),
+        id: LocalId,
+        ticket: Ticket,
         row: &Placed,
         Part { content, size, holders }: Part,
         stat: Stat,

@@ -89,7 +89,8 @@ impl OfferedSnapshot {
         let Some((Stat { size, mtime, ctime, .. }, body)) = self.held.clone() else {
             return seen.body.take().is_some();
         };
-        (seen.stat, seen.body) = (Stat { size, mtime, ctime, ..seen.stat }, Some(body));
+        seen.stat = Stat { size, mtime, ctime, ..seen.stat };
+        seen.body = Some(body);
         true
     }
 }

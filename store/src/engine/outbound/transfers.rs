@@ -45,7 +45,9 @@ impl Transfers {
     ) {
         self.crawl_in.note(&progress, Direction::In, now_ms);
         self.crawl_out.note(&progress, Direction::Out, now_ms);
-        (self.progress, self.counts, self.advancing) = (progress, counts, advancing);
+        self.progress = progress;
+        self.counts = counts;
+        self.advancing = advancing;
     }
 
     /// The notices about transfers that crawl.

@@ -97,7 +97,8 @@ impl Engine {
 
     /// The work of each pass, with or without space.
     pub(in crate::engine) fn ending_pass(&mut self) -> Result<(), Fatal> {
-        let (now_ms, is_full) = (self.clock.now_ms, self.waits_for_space());
+        let now_ms = self.clock.now_ms;
+        let is_full = self.waits_for_space();
         for (request, until_ms) in std::mem::take(&mut self.ending.waiting) {
             if !is_full {
                 self.read(request)?;

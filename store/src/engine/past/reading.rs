@@ -110,7 +110,8 @@ impl Engine {
         if top.as_ref().is_some_and(|top| top.state.body != Body::Directory) {
             return Ok(Err(FileRefusal::Cannot(query.path.clone(), Refusal::NotADirectory)));
         }
-        let (mut entries, mut room) = (Vec::new(), PageRoom::default());
+        let mut entries = Vec::new();
+        let mut room = PageRoom::default();
         let next = self.index.walk_past(query, top.as_ref(), |path, found| {
             room.count_path(&path);
             room.count_state(&found.state);
@@ -136,7 +137,9 @@ impl Engine {
         let Some(past) = self.index.past() else {
             return Ok(Err(FileRefusal::Past(PastRefusal::NeedsUpgrade)));
         };
-        let (mut changes, mut notes, mut room) = (Vec::new(), Vec::new(), PageRoom::default());
+        let mut changes = Vec::new();
+        let mut notes = Vec::new();
+        let mut room = PageRoom::default();
         let next = self.index.search_changes((query, scope), |row| {
             let ChangeRow { head, file, before, after, job, more } = row;
             notes.push(more.note);
@@ -146,11 +149,13 @@ impl Engine {
                 room.count_state(&state);
                 self.past_entry(file, state.made.max(state.named), state)
             };
-            let (before, after) = (before.map(&mut entry), after.map(&mut entry));
+            let before = before.map(&mut entry);
+            let after = after.map(&mut entry);
             changes.push(PastChange { key, node, wall_ms, path, from, before, after, job });
             room.end_item()
         })?;
-        let (index, exact_since) = (self.index.position().index, past.exact_since());
+        let index = self.index.position().index;
+        let exact_since = past.exact_since();
         let states = changes.iter().map(|change| self.state_of(change.after.as_ref()));
         let states = states.collect::<Result<_, _>>()?;
         Ok(Ok(NotedPage { page: ChangePage { index, exact_since, changes, states, next }, notes }))

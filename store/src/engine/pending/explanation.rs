@@ -122,7 +122,8 @@ pub(in crate::engine) trait Circumstances {
 impl Explanation {
     /// Explains why a row of this disk waits.
     pub(in crate::engine) fn of_row(id: LocalId, wait: Wait, facts: &impl Circumstances) -> Self {
-        let (now_ms, gates) = (facts.now_ms(), facts.halts());
+        let now_ms = facts.now_ms();
+        let gates = facts.halts();
         match wait {
             Wait::Look { at_ms } => {
                 Self::of_look(facts.obstacle(id), at_ms, now_ms).needs(Activity::Propose, gates)
@@ -253,7 +254,8 @@ impl Explanation {
     }
 
     fn of_look(obstacle: Option<Obstacle>, at_ms: u64, now_ms: u64) -> Self {
-        let (code, in_ms) = (Reason::LookedAtAgain, at_ms.saturating_sub(now_ms));
+        let code = Reason::LookedAtAgain;
+        let in_ms = at_ms.saturating_sub(now_ms);
         match obstacle {
             None => Self::new(code, "is being read again").within(in_ms),
             Some(Obstacle::Writer) => Self::new(code, "is open for writing").within(in_ms).open(),
@@ -511,7 +513,8 @@ impl Explanation {
 
     /// Ordinary work: it is tried at each tick, a flush waits for it, and it is reported if it takes long.
     fn new(code: Reason, text: impl Into<Text>) -> Self {
-        let (next, flush) = (NextStep::Within(TICK_MS), FlushRule::Waits);
+        let next = NextStep::Within(TICK_MS);
+        let flush = FlushRule::Waits;
         Self { code, text: text.into(), is_halted: false, next, flush, health: HealthRule::Prompt }
     }
 

@@ -223,7 +223,8 @@ impl Pending {
         if !self.is_ahead(id) {
             let turn = self.new_slot();
             self.table.update(id, |work| {
-                (work.stage, work.prerequisites) = (Stage::Queued(turn), None);
+                work.stage = Stage::Queued(turn);
+                work.prerequisites = None;
             });
         }
     }
@@ -289,7 +290,9 @@ impl Pending {
         let since_us = self.queued_us(id);
         self.reserved.remove(&id);
         self.table.update(id, |work| {
-            (work.stage, work.prerequisites, work.is_exposed) = (Stage::InFlight, None, false);
+            work.stage = Stage::InFlight;
+            work.prerequisites = None;
+            work.is_exposed = false;
         });
         since_us
     }

@@ -136,7 +136,8 @@ impl WorkTable {
         change: impl FnOnce(&mut Work) -> T,
     ) -> Option<T> {
         let work = self.records.get_mut(&id)?;
-        let (before, was_excused) = (IndexEntries::of(work), work.waits_for_others());
+        let before = IndexEntries::of(work);
+        let was_excused = work.waits_for_others();
         let result = change(work);
         if was_excused {
             work.since_ms = self.now_us / 1_000;

@@ -212,7 +212,9 @@ impl Work {
 
     /// A commit made progress, so whatever is still pending is new work.
     pub(super) fn restart(&mut self, now_ms: u64) {
-        (self.since_ms, self.had_majority, self.repeats) = (now_ms, false, Repeats::default());
+        self.since_ms = now_ms;
+        self.had_majority = false;
+        self.repeats = Repeats::default();
     }
 
     /// A majority holds the offered content. The end of a long transfer is progress, but only once for each commit: a

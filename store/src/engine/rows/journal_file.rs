@@ -47,7 +47,8 @@ impl JournalFile {
     pub(in crate::engine) fn open(state: &Dir) -> Result<(Self, Vec<Vec<u8>>), FolderError> {
         let mut numbers = Self::numbers(state)?;
         numbers.sort_unstable();
-        let (mut contents, mut former_written) = (Vec::new(), None);
+        let mut contents = Vec::new();
+        let mut former_written = None;
         for number in &numbers {
             let Some(name) = name_of(*number) else { continue };
             let file = state.open_read(&name)?;

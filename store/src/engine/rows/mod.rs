@@ -165,7 +165,8 @@ impl RowReader<'_> {
     /// The path of a row on this disk; `None` if it is outside the folder.
     pub(super) fn path(self, id: LocalId) -> Result<Option<RelPath>, IndexError> {
         let tables = Tables::of(self.index)?;
-        let (mut names, mut at) = (Vec::new(), id);
+        let mut names = Vec::new();
+        let mut at = id;
         for _ in 0..DEPTH_MAX {
             if at == LocalId::ROOT {
                 return Ok(Some(RelPath::root().join_all(names.iter().rev())));
@@ -195,7 +196,9 @@ impl RowReader<'_> {
         limit: usize,
     ) -> Result<Option<Vec<LocalId>>, IndexError> {
         let tables = Tables::of(self.index)?;
-        let (mut rows, mut at, mut next) = (Vec::new(), Some(directory), 0);
+        let mut rows = Vec::new();
+        let mut at = Some(directory);
+        let mut next = 0;
         while let Some(parent) = at {
             let children = tables.children(parent, None, limit + 1 - rows.len())?;
             rows.extend(children.into_iter().map(|(_, id)| id));
@@ -210,7 +213,8 @@ impl RowReader<'_> {
 
     /// Whether a row is this directory or lies below it.
     pub(super) fn is_within(self, id: LocalId, directory: LocalId) -> Result<bool, IndexError> {
-        let (tables, mut at) = (Tables::of(self.index)?, id);
+        let tables = Tables::of(self.index)?;
+        let mut at = id;
         for _ in 0..DEPTH_MAX {
             if at == directory {
                 return Ok(true);

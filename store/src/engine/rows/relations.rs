@@ -97,8 +97,8 @@ impl<'a> RowReader<'a> {
         ino: u64,
     ) -> Result<bool, IndexError> {
         let Some(id) = self.resolve(path)? else { return Ok(false) };
-        let (is_seen, file) =
-            (self.seen_stat(id)?.is_some_and(|it| it.ino == ino), self.file_of(id)?);
+        let is_seen = self.seen_stat(id)?.is_some_and(|it| it.ino == ino);
+        let file = self.file_of(id)?;
         Ok(id == LocalId::ROOT || is_seen && file.is_some() && file == self.index.resolve(path)?)
     }
 }

@@ -69,7 +69,7 @@ impl Engine {
             (Found::Present(_), None, _) => vec![Difference::Extra],
             (Found::Present(_), Some(_), None) => return Ok(Compared::Changing),
             (Found::Present(stat), Some(agreed), Some(parent)) => {
-                match self.read_differences((parent, dir, name), stat, seen, agreed) {
+                match self.read_differences(parent, dir, name, stat, seen, agreed) {
                     Ok((differences, Hashing::Known)) if differences.is_empty() => {
                         return Ok(Compared::Equal);
                     }
@@ -109,7 +109,9 @@ impl Engine {
 
     fn read_differences(
         &mut self,
-        (parent, dir, name): (LocalId, &Dir, &Name),
+        parent: LocalId,
+        dir: &Dir,
+        name: &Name,
         stat: Stat,
         seen: Option<&Seen>,
         record: &Record,
@@ -144,7 +146,8 @@ impl Engine {
         }
         let mut at = path.clone();
         while let Some((above, _)) = at.split() {
-            let (local, file) = (self.resolve_local(&at)?, self.index.resolve(&at)?);
+            let local = self.resolve_local(&at)?;
+            let file = self.index.resolve(&at)?;
             let own_file = local.map_or(Ok(None), |local| self.file_of(local))?;
             let own_row = file.map_or(Ok(None), |file| self.row_of(file))?;
             let is_pending =

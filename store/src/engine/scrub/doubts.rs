@@ -85,7 +85,8 @@ impl Doubts {
         for (id, doubt) in
             self.rows.iter_mut().filter(|(_, doubt)| doubt.due_ms <= now_ms).take(CHECKS_PER_TICK)
         {
-            (doubt.due_ms, doubt.is_asked) = (now_ms + PAUSES_BEFORE_RETRY * doubt.pause_ms, true);
+            doubt.due_ms = now_ms + PAUSES_BEFORE_RETRY * doubt.pause_ms;
+            doubt.is_asked = true;
             ids.push(*id);
         }
         self.due_ms = self.rows.values().map(|doubt| doubt.due_ms).min();

@@ -59,7 +59,8 @@ impl FolderCheck {
     pub(super) fn new(now_ms: u64) -> Self {
         // An answer to a former check must not count for this one.
         let barrier = now_ms << 20;
-        let (walk, suspects) = (Some(FolderWalk::new()), Vec::new());
+        let walk = Some(FolderWalk::new());
+        let suspects = Vec::new();
         Self { walk, suspects, phase: CheckPhase::Walking, barrier, due_ms: now_ms }
     }
 
@@ -69,7 +70,9 @@ impl FolderCheck {
 
     /// Begins a phase that ends with the watcher's answer.
     fn await_watcher(&mut self, phase: CheckPhase) {
-        (self.phase, self.barrier, self.due_ms) = (phase, self.barrier + 1, 0);
+        self.phase = phase;
+        self.barrier = self.barrier + 1;
+        self.due_ms = 0;
     }
 }
 
@@ -142,8 +145,8 @@ impl Engine {
                 )),
                 FolderStep::Names(dir, names) => {
                     for name in names {
-                        let (path, compared) =
-                            (dir.path().join(&name), self.compare_entry(dir, &name)?);
+                        let path = dir.path().join(&name);
+                        let compared = self.compare_entry(dir, &name)?;
                         if compared != Compared::Exempt
                             && dir.look(&name).may_be(|stat| stat.kind == Kind::Directory)
                         {
@@ -202,8 +205,8 @@ impl Engine {
                 }
             }
             CheckPhase::Examining => {
-                (check.phase, check.due_ms) =
-                    (CheckPhase::Repairing { until_ms: self.clock.now_ms + REPAIR_MS }, 0);
+                check.phase = CheckPhase::Repairing { until_ms: self.clock.now_ms + REPAIR_MS };
+                check.due_ms = 0;
             }
             CheckPhase::Walking | CheckPhase::Repairing { .. } => {}
         }
@@ -288,7 +291,8 @@ impl Engine {
         }
         check.due_ms = self.clock.now_ms + LOOK_MS;
         if check.suspects.is_empty() {
-            (check.phase, check.due_ms) = (CheckPhase::Walking, 0);
+            check.phase = CheckPhase::Walking;
+            check.due_ms = 0;
         }
         Ok(())
     }

@@ -31,8 +31,8 @@ impl Engine {
             // The worker reads committed rows.
             self.index.commit()?;
             self.scrubs.ordered = Some(ScrubReport { kind, ..ScrubReport::default() });
-            (self.scrubs.repaired, self.scrubs.problems) =
-                (Findings::default(), Findings::default());
+            self.scrubs.repaired = Findings::default();
+            self.scrubs.problems = Findings::default();
             self.scrubs.skipped = 0;
             self.out.push_back(Outgoing::Content(ContentCommand::Scrub(kind)));
         }
@@ -75,7 +75,8 @@ impl Engine {
 
     /// The records are those that the digest stands for, and their contents are here or on their way.
     fn check_references(&self, problems: &mut Findings) -> Result<(), Fatal> {
-        let (sums, counts) = (recompute(&self.index)?, self.index.counts());
+        let sums = recompute(&self.index)?;
+        let counts = self.index.counts();
         let stored =
             (self.index.digest(), counts, counts.records(), counts.files, counts.conflicts);
         if (sums.digest, sums.counts, sums.names, sums.contents, sums.copies) != stored {

@@ -40,7 +40,8 @@ impl Engine {
 
     /// Stores them with the next checkpoint, if they have changed.
     pub(super) fn save_rotten(&mut self) -> Result<(), Fatal> {
-        let (files, inodes) = (&self.scrubs.rotten, &self.scrubs.known);
+        let files = &self.scrubs.rotten;
+        let inodes = &self.scrubs.known;
         for (row, is_empty, bytes) in [
             (ROTTEN_ROW, files.is_empty(), postcard::to_allocvec(files)),
             (INODES_ROW, inodes.is_empty(), postcard::to_allocvec(inodes)),
@@ -58,7 +59,8 @@ impl Engine {
     /// The file of a row is rotten and has the hash `found`: its content is fetched.
     pub(super) fn confirm_rot(
         &mut self,
-        (id, row): (LocalId, &Placed),
+        id: LocalId,
+        row: &Placed,
         found: ContentId,
     ) -> Result<(), Fatal> {
         let Some(file) = self.local_file(id, row)? else { return Ok(()) };
@@ -154,7 +156,7 @@ impl Engine {
         seen.body = Some(Body::File { size: seen.stat.size, content });
         self.set_row(id, Some(row))?;
         self.cancel_offer(id);
-        self.confirm_rot((id, row), found)
+        self.confirm_rot(id, row, found)
     }
 
     /// Forgets rotten files that were written since, and fetches again for those that were busy.

@@ -66,7 +66,8 @@ impl RotSuspects {
     /// The number of a question to the watcher, if one is due.
     pub(super) fn next_barrier(&mut self, now_ms: u64) -> Option<u64> {
         self.deadline().filter(|due_ms| *due_ms <= now_ms)?;
-        (self.asked, self.due_ms) = (self.asked + 1, now_ms + ASK_AGAIN_MS);
+        self.asked = self.asked + 1;
+        self.due_ms = now_ms + ASK_AGAIN_MS;
         Some(self.asked)
     }
 

@@ -50,7 +50,7 @@ impl Engine {
                 && row.seen.as_ref().is_some_and(|seen| seen.stat.same_to_ctime(&file.stat))
         };
         let Some(row) = self.row(file.row)?.filter(is_as_read) else { return Ok(()) };
-        if self.suspect_rot((file.row, &row), found, None)? {
+        if self.suspect_rot(file.row, &row, found, None)? {
             return Ok(());
         }
         let finding = match self.cuts.doubt_about(file.stat.ino) {
@@ -76,7 +76,8 @@ impl Engine {
     /// The watcher read the hash `found` in a file whose size and times are as before. Returns whether it may be rot.
     pub(in crate::engine) fn suspects_rot(
         &mut self,
-        (id, row): (LocalId, &Placed),
+        id: LocalId,
+        row: &Placed,
         found: ContentId,
         hint: Hint,
     ) -> Result<bool, Fatal> {
@@ -88,13 +89,14 @@ impl Engine {
         let is_certain = is_long_unchanged(&self.disk.folder, &seen.stat)
             || shows_writes(&seen.stat) && !hint.has(Hint::ASKED)
             || self.scrubs.suspects.get(id).is_some_and(|suspect| suspect.found == found);
-        Ok(is_certain && self.has_scanned() && self.suspect_rot((id, row), found, None)?)
+        Ok(is_certain && self.has_scanned() && self.suspect_rot(id, row, found, None)?)
     }
 
     /// The file of a row was read for a proposal, and had this `stat` and hash. Returns whether it may be rotten.
     pub(in crate::engine) fn suspects_rot_in_change(
         &mut self,
-        (id, row): (LocalId, &Placed),
+        id: LocalId,
+        row: &Placed,
         stat: &Stat,
         found: ContentId,
     ) -> Result<bool, Fatal> {
@@ -105,14 +107,15 @@ impl Engine {
             // The content of these rows is that of a copy.
             && !self.databases.has(id)
             && !self.needs_database_copy(row)
-            && self.suspect_rot((id, row), found, None)?)
+            && self.suspect_rot(id, row, found, None)?)
     }
 
     /// A row has kept its content although the file may have been written. This has the file read, unless its hash is
     /// `found` already, and decides about other bytes.
     pub(in crate::engine) fn test_kept_content(
         &mut self,
-        (id, row): (LocalId, &Placed),
+        id: LocalId,
+        row: &Placed,
         found: Option<ContentId>,
         risk: Option<WriteRisk>,
     ) -> Result<(), Fatal> {
@@ -126,7 +129,7 @@ impl Engine {
             None => found,
         };
         match found.filter(|found| *found != content) {
-            Some(found) if !self.suspect_rot((id, row), found, risk)? => self.take_as_edit(id),
+            Some(found) if !self.suspect_rot(id, row, found, risk)? => self.take_as_edit(id),
             _ => Ok(()),
         }
     }
@@ -146,7 +149,8 @@ impl Engine {
     /// Makes a file a suspect, or confirms rot that is known. False if the bytes with the hash `found` are an edit.
     pub(in crate::engine) fn suspect_rot(
         &mut self,
-        (id, row): (LocalId, &Placed),
+        id: LocalId,
+        row: &Placed,
         found: ContentId,
         risk: Option<WriteRisk>,
     ) -> Result<bool, Fatal> {
@@ -160,7 +164,7 @@ impl Engine {
         if self.scrubs.known.sound_content(&seen.stat, found) == Some(expected)
             && !(may_be_written && found == UNREADABLE)
         {
-            self.confirm_rot((id, row), found)?;
+            self.confirm_rot(id, row, found)?;
             return Ok(true);
         }
         // A content that the log never had is no version, and no other node has it.
@@ -201,10 +205,10 @@ impl Engine {
         }
         for (id, suspect) in self.scrubs.suspects.answered(number) {
             let row = self.row(id)?.filter(|row| row.content() == Some(suspect.expected));
-            let verdict = row.as_ref().map(|row| self.judge_suspect((id, row), suspect));
+            let verdict = row.as_ref().map(|row| self.judge_suspect(id, row, suspect));
             self.scrubs.suspects.remove(id);
             match row.zip(verdict.transpose()?) {
-                Some((row, RotVerdict::Rot)) => self.confirm_rot((id, &row), suspect.found)?,
+                Some((row, RotVerdict::Rot)) => self.confirm_rot(id, &row, suspect.found)?,
                 Some((_, RotVerdict::Later)) if suspect.rounds < ROUNDS_MAX => {
                     let rounds = suspect.rounds + 1;
                     self.scrubs.suspects.insert(id, RotSuspect { rounds, ..suspect });
@@ -218,7 +222,8 @@ impl Engine {
 
     fn judge_suspect(
         &mut self,
-        (id, row): (LocalId, &Placed),
+        id: LocalId,
+        row: &Placed,
         suspect: RotSuspect,
     ) -> Result<RotVerdict, Fatal> {
         let Some(known) = row.seen.as_ref().map(|seen| seen.stat) else {

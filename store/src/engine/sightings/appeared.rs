@@ -65,7 +65,7 @@ impl Engine {
             || hint.has(Hint::ATTRIBUTES.with(Hint::ASKED))
             || hint.has(Hint::SCANNED) && self.sightings.review.covers(&found.stat)
         {
-            let Some(read) = self.attributes_of((parent, name), &found, known)? else {
+            let Some(read) = self.attributes_of(parent, name, &found, known)? else {
                 if found.stat.kind == Kind::Directory {
                     // The watcher reports its entries only once.
                     self.owe_list(&found.stat);
@@ -79,7 +79,7 @@ impl Engine {
             found.attached = Some(read.attached);
         }
         let hint = match &occupant {
-            Some((id, row)) => self.note_successor((*id, row), is_as_known, hint)?,
+            Some((id, row)) => self.note_successor(*id, row, is_as_known, hint)?,
             None => hint,
         };
         let kept = self.keep_content(&mut found, occupant.as_ref(), hint)?;
@@ -89,15 +89,16 @@ impl Engine {
             {
                 self.looked_again(id, row, found, hint)?;
             }
-            occupant => self.inode_arrived((parent, name), occupant, found, hint)?,
+            occupant => self.inode_arrived(parent, name, occupant, found, hint)?,
         }
-        kept.map_or(Ok(()), |kept| self.content_was_kept((parent, name), kept))
+        kept.map_or(Ok(()), |kept| self.content_was_kept(parent, name, kept))
     }
 
     /// Takes in an inode that the row at its name does not have.
     fn inode_arrived(
         &mut self,
-        (parent, name): (LocalId, &Name),
+        parent: LocalId,
+        name: &Name,
         occupant: Option<(LocalId, Placed)>,
         found: ObservedEntry,
         hint: Hint,
@@ -114,19 +115,19 @@ impl Engine {
             Mover::Nobody => None,
             Mover::MovedBack => return self.ask_examine(parent, name),
         };
-        self.note_renamed_away((parent, name), hint)?;
+        self.note_renamed_away(parent, name, hint)?;
         // A rename changes the ctime, so only the watcher can tell that the file was not written too.
         let is_in_doubt = mover.is_some() && found.body.is_none();
         self.note_arrival();
         let is_moved_directory =
             found.stat.kind == Kind::Directory && (mover.is_some() || hint.has(Hint::MOVED_HERE));
-        self.took_name((parent, name), occupant, mover, found, hint)?;
+        self.took_name(parent, name, occupant, mover, found, hint)?;
         if is_moved_directory {
             self.note_moved_here(parent, name)?;
         }
         self.directory_edited(parent);
         if is_in_doubt && let Some((id, row)) = self.row_at(parent, name)? {
-            self.test_kept_content((id, &row), None, Some(WriteRisk::Writer))?;
+            self.test_kept_content(id, &row, None, Some(WriteRisk::Writer))?;
         }
         Ok(())
     }
@@ -134,7 +135,8 @@ impl Engine {
     /// Takes in another inode at a name. `occupant` had the name, `mover` had the inode.
     fn took_name(
         &mut self,
-        (parent, name): (LocalId, &Name),
+        parent: LocalId,
+        name: &Name,
         occupant: Option<(LocalId, Placed)>,
         mover: Option<(LocalId, Placed)>,
         found: ObservedEntry,
@@ -192,7 +194,7 @@ impl Engine {
             self.owe_list(&stat);
         }
         self.appeared(parent, name, found, hint)?;
-        self.directory_moved((parent, name), &stat, hint)?;
+        self.directory_moved(parent, name, &stat, hint)?;
         let is_taken_in = !self.sightings.left_out.waits_for_attributes(&path);
         if is_taken_in && self.owes_list_below(parent, name)? {
             self.ask_watch(WatchRequest::Rescan(path));
@@ -343,7 +345,7 @@ impl Engine {
         if let Some(Body::File { content, .. }) = body
             && unchanged
             && body != old.body
-            && self.suspects_rot((id, &row), content, hint)?
+            && self.suspects_rot(id, &row, content, hint)?
         {
             return if self.pending.is_unsettled(id) { self.settle(id) } else { Ok(()) };
         }

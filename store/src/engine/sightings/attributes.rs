@@ -112,7 +112,7 @@ impl Engine {
             if self.service_attributes.is_searching()
                 && let Ok(dir) = self.dir(parent)
             {
-                self.note_symlink_attributes((&dir, name), stat);
+                self.note_symlink_attributes(&dir, name, stat);
             }
             return Ok(ReadAttributes::default());
         }
@@ -129,12 +129,12 @@ impl Engine {
         known: Option<&Seen>,
     ) -> Result<ReadAttributes, AttributesUnknown> {
         if stat.kind == Kind::Symlink {
-            self.note_symlink_attributes((dir, name), stat);
+            self.note_symlink_attributes(dir, name, stat);
             return Ok(ReadAttributes::default());
         }
         let (found, now) = dir.user_attributes(name, stat)?;
         let read = self.interpret_attributes(dir, RawAttributes { found, now }, stat, known)?;
-        self.note_service_attributes((dir, name), stat.kind, &read.unreplicated);
+        self.note_service_attributes(dir, name, stat.kind, &read.unreplicated);
         Ok(read)
     }
 
@@ -161,7 +161,7 @@ impl Engine {
         let known = own.or(known);
         let found = self.with_lists(found);
         let unreplicated = found.unreplicated();
-        let group = self.group_rights((dir, stat), known, found.kept.group);
+        let group = self.group_rights(dir, stat, known, found.kept.group);
         let attached = ReplicatedAttributes { group, ..found.kept };
         let is_known = self.sightings.early_reads.confirm(stat, &attached)
             || known.is_some_and(|known| known.has(&attached));
@@ -186,7 +186,8 @@ impl Engine {
     /// without attributes. A file with a row may have got some from the log since, within one tick of the clock.
     pub(super) fn attributes_of(
         &mut self,
-        (parent, name): (LocalId, &Name),
+        parent: LocalId,
+        name: &Name,
         seen: &ObservedEntry,
         known: Option<&Seen>,
     ) -> Result<Option<ReadAttributes>, Fatal> {
@@ -227,7 +228,8 @@ impl Engine {
         if let Some(first) = read.left_out.first()
             && let Some(path) = self.path_of_row(parent)?
         {
-            let (path, count) = (path.join(name), read.left_out.len());
+            let path = path.join(name);
+            let count = read.left_out.len();
             let name = first.escape_ascii();
             log::warn!("event=attributes_left_out path=\"{path}\" count={count} first={name}");
         }

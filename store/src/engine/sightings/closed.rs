@@ -76,7 +76,8 @@ impl Engine {
         };
         let Ok(dir) = self.dir(id) else { return Ok(None) };
         let Ok(mut stat) = dir.stat_self() else { return Ok(None) };
-        let (mode, open) = (stat.mode, stat.mode | OWNER_CHANGES);
+        let mode = stat.mode;
+        let open = stat.mode | OWNER_CHANGES;
         if mode == open || mode != closed.stat.mode {
             return Ok(None);
         }
@@ -139,7 +140,8 @@ impl Engine {
             return Ok(());
         }
         // Only permissions count as changed. The change time of zero makes the next successful look read the file.
-        let (mtime, ctime) = (base.view.attributes.mtime, Time::default());
+        let mtime = base.view.attributes.mtime;
+        let ctime = Time::default();
         let stat = Stat { size, mtime, ctime, ..now };
         // With an access list, the mode alone does not say what the owning group may do.
         let Ok(read) = self.read_attributes((parent, name), &now, Some(seen)) else {
@@ -179,7 +181,8 @@ impl Engine {
     pub(in crate::engine) fn close_left_open(&mut self, noted: &[LocalId]) -> Result<(), Fatal> {
         for id in noted {
             let Some(seen) = self.row(*id)?.and_then(|row| row.seen) else { continue };
-            let (shown, wanted) = (seen.stat.mode, seen.attributes().mode);
+            let shown = seen.stat.mode;
+            let wanted = seen.attributes().mode;
             let is_left_open = seen.stat.kind == Kind::Directory
                 && !seen.is_whole()
                 && wanted & OWNER_CHANGES != OWNER_CHANGES

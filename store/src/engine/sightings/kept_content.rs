@@ -156,7 +156,8 @@ impl Engine {
     /// Notes that a name of a file was deleted while no program wrote to it, if the file has another row.
     pub(super) fn note_lost_name(
         &mut self,
-        (parent, name): (LocalId, &Name),
+        parent: LocalId,
+        name: &Name,
         hint: Hint,
     ) -> Result<(), Fatal> {
         if hint.has(Hint::WENT)
@@ -202,7 +203,8 @@ impl Engine {
     /// The row at a name has taken in what [`Self::keep_content`] gave it.
     pub(super) fn content_was_kept(
         &mut self,
-        (parent, name): (LocalId, &Name),
+        parent: LocalId,
+        name: &Name,
         KeptContent { content, risk, found }: KeptContent,
     ) -> Result<(), Fatal> {
         let row = self.row_at(parent, name)?.filter(|(_, row)| row.content() == Some(content));
@@ -219,13 +221,14 @@ impl Engine {
         {
             self.offer(id, &row)?;
         }
-        self.test_kept_content((id, &row), found, risk)
+        self.test_kept_content(id, &row, found, risk)
     }
 
     /// Remembers the content of a file that was renamed, before its row takes another file or none.
     pub(super) fn note_renamed_away(
         &mut self,
-        (parent, name): (LocalId, &Name),
+        parent: LocalId,
+        name: &Name,
         hint: Hint,
     ) -> Result<(), Fatal> {
         if hint.has(Hint::WENT)
@@ -264,7 +267,8 @@ impl Engine {
     /// because a write can be excluded.
     pub(super) fn saw_damaged(
         &mut self,
-        (parent, name): (LocalId, &Name),
+        parent: LocalId,
+        name: &Name,
         hint: Hint,
     ) -> Result<bool, Fatal> {
         let Found::Present(stat) = self.look(parent, name) else { return Ok(false) };
@@ -278,7 +282,7 @@ impl Engine {
         self.appeared(parent, name, ObservedEntry::unread(stat), hint)?;
         let Some((id, row)) = self.row_at(parent, name)? else { return Ok(false) };
         Ok(self.hash_small(&row) == Some(UNREADABLE)
-            && self.suspect_rot((id, &row), UNREADABLE, None)?)
+            && self.suspect_rot(id, &row, UNREADABLE, None)?)
     }
 }
 

@@ -50,7 +50,8 @@ impl Engine {
     /// Has the watcher look at a directory that was missing when it looked at an entry. One answer serves all entries.
     /// A request for each, and again for each directory above, would keep the watcher from reporting the rename.
     pub(super) fn ask_for_missed(&mut self, directory: RelPath) {
-        let (missed, now_ms) = (&mut self.sightings.missed_directory, self.clock.now_ms);
+        let missed = &mut self.sightings.missed_directory;
+        let now_ms = self.clock.now_ms;
         if missed.as_ref().is_none_or(|(asked, ms)| *asked != directory || ms + LOOK_MS <= now_ms) {
             *missed = Some((directory.clone(), now_ms));
             self.ask_watch(WatchRequest::Examine(directory));

@@ -48,7 +48,7 @@ impl Engine {
         self.saw_index(&path);
         if let Some(known) = known.filter(|_| seen != observation::Seen::ParentGone) {
             self.sightings.lookups.remove(known, &name);
-            self.note_deletion((known, &name), hint)?;
+            self.note_deletion(known, &name, hint)?;
         }
         if let Some(known) = known
             && self.saw_side_file(known, &name, hint)?
@@ -60,18 +60,19 @@ impl Engine {
         }
         let Some(parent) = self.directory_seen(known)? else { return self.look_above(&directory) };
         let seen = self.without_skipped(&path, seen, hint);
-        self.saw_entry((parent, &name), path, seen, hint)
+        self.saw_entry(parent, &name, path, seen, hint)
     }
 
     /// Takes in something that exists in a known directory.
     fn saw_entry(
         &mut self,
-        (parent, name): (LocalId, &Name),
+        parent: LocalId,
+        name: &Name,
         path: RelPath,
         seen: observation::Seen,
         hint: Hint,
     ) -> Result<(), Fatal> {
-        let found = match self.saw_database((parent, name), seen, hint)? {
+        let found = match self.saw_database(parent, name, seen, hint)? {
             observation::Seen::Gone | observation::Seen::ParentGone => return Ok(()),
             // The look is older than the loss of its directory. No later report would remove the path.
             observation::Seen::Busy(_) | observation::Seen::Unreadable(_)
@@ -87,10 +88,10 @@ impl Engine {
                 return Ok(());
             }
             observation::Seen::Special(stat) => {
-                return self.saw_special((parent, name), path, &stat);
+                return self.saw_special(parent, name, path, &stat);
             }
             observation::Seen::Unreadable(errno) => {
-                if is_damage(errno) && self.saw_damaged((parent, name), hint)? {
+                if is_damage(errno) && self.saw_damaged(parent, name, hint)? {
                     return Ok(());
                 }
                 if !self.sightings.left_out.waits_for_list(&path) {
@@ -99,7 +100,7 @@ impl Engine {
                 return self.closed_to_this_daemon(parent, name);
             }
             observation::Seen::Directory(stat) => {
-                self.saw_directory_time((parent, name), &stat, hint)?;
+                self.saw_directory_time(parent, name, &stat, hint)?;
                 let found = ObservedEntry::new(stat, Some(Body::Directory), None);
                 let is_listed = hint.has(Hint::CREATED) || hint.has(Hint::SCANNED);
                 if !is_listed || hint.has(Hint::MOVED_HERE) {
@@ -145,7 +146,8 @@ impl Engine {
     /// Takes in something that cannot be replicated: a device, say, or the root of another file system.
     fn saw_special(
         &mut self,
-        (parent, name): (LocalId, &Name),
+        parent: LocalId,
+        name: &Name,
         path: RelPath,
         stat: &Stat,
     ) -> Result<(), Fatal> {
@@ -195,8 +197,8 @@ impl Engine {
                 return Ok(());
             }
             self.note_deleted_in_scan(parent, &name, hint)?;
-            self.note_renamed_away((parent, &name), hint)?;
-            self.note_lost_name((parent, &name), hint)?;
+            self.note_renamed_away(parent, &name, hint)?;
+            self.note_lost_name(parent, &name, hint)?;
             return self.gone_at(parent, &name);
         }
         if self.is_no_directory(parent)? {
@@ -306,7 +308,8 @@ impl Engine {
     /// decides, because a sighting may be older than the report.
     pub(in crate::engine) fn review_left_out(
         &mut self,
-        (parent, name): (LocalId, &Name),
+        parent: LocalId,
+        name: &Name,
         path: &RelPath,
     ) -> Result<(), Fatal> {
         if !self.sightings.left_out.is_at_or_below(path) {
@@ -353,7 +356,7 @@ impl Engine {
         for name in self.sightings.left_out.names_in(path) {
             let path = path.join(&name);
             if names.binary_search(&name).is_ok() {
-                self.review_left_out((parent, &name), &path)?;
+                self.review_left_out(parent, &name, &path)?;
             } else {
                 self.forget_if_absent(parent, &name, &path)?;
             }

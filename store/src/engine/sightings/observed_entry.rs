@@ -35,7 +35,8 @@ impl ObservedEntry {
 
     /// Whether it differs from what was seen before only by what a rename changes.
     pub(super) fn is_only_renamed(&self, before: &Seen) -> bool {
-        let (old, new) = (&before.stat, &self.stat);
+        let old = &before.stat;
+        let new = &self.stat;
         old.same_inode(new) && (old.kind, old.size, old.mtime) == (new.kind, new.size, new.mtime)
     }
 }

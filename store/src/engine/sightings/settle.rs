@@ -248,7 +248,7 @@ impl Engine {
             let is_planned = if is_database {
                 self.read_database(id, row, sighted)?
             } else {
-                self.read_large(id, (row, seen.stat), sighted)?
+                self.read_large(id, row, seen.stat, sighted)?
             };
             if is_planned {
                 return Ok(());

@@ -70,7 +70,8 @@ impl Engine {
 
     /// Forgets the rounds that no queued row waits for. It runs before each draft.
     pub(in crate::engine) fn begin_commit_order(&mut self) {
-        let (order, pending) = (&mut self.writers.order, &self.pending);
+        let order = &mut self.writers.order;
+        let pending = &self.pending;
         order.asked = order.count;
         order.waiting.retain(|id, _| pending.is_queued(*id));
         let used: BTreeSet<_> = order.waiting.values().map(|(round, _)| *round).collect();
@@ -95,7 +96,8 @@ impl Engine {
             self.order.content_is_sent(id);
         }
         // As for a deletion, the content does not matter then.
-        let (order, content) = (&self.writers.order, row.content().filter(|_| !is_successor));
+        let order = &self.writers.order;
+        let content = row.content().filter(|_| !is_successor);
         let known = order.waiting.get(&id).filter(|(_, then)| *then == content);
         let Some((number, round)) = known.and_then(|(round, _)| order.rounds.get_key_value(round))
         else {
@@ -140,7 +142,8 @@ impl Engine {
 
     /// The successors that a row takes along, if it is a database that waits no longer.
     pub(in crate::engine) fn successors_for(&self, id: LocalId) -> Result<Vec<LocalId>, Fatal> {
-        let (order, mut all) = (&self.writers.order, Vec::new());
+        let order = &self.writers.order;
+        let mut all = Vec::new();
         let round = order.waiting.get(&id).and_then(|(round, _)| order.rounds.get(round));
         let files = round.filter(|it| it.kind == Awaited::Files).and_then(|it| it.unsent.as_ref());
         for &file in files.into_iter().flatten() {
@@ -215,7 +218,9 @@ impl Engine {
     /// Takes the watcher's answer to the question of a round.
     pub(in crate::engine) fn round_flushed(&mut self, number: u64) -> Result<(), Fatal> {
         let Some(round) = self.writers.order.rounds.get(&number) else { return Ok(()) };
-        let (directory, kind, mut unsent) = (round.directory.clone(), round.kind, BTreeSet::new());
+        let directory = round.directory.clone();
+        let kind = round.kind;
+        let mut unsent = BTreeSet::new();
         for id in self.pending.ids().chain(self.contents.snapshots.ended()).collect::<Vec<_>>() {
             if self.path_of_row(id)?.is_some_and(|path| path.is_within(&directory))
                 && self.is_database(Some(id))? == (kind == Awaited::Databases)

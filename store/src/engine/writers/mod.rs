@@ -113,10 +113,11 @@ impl Engine {
     pub(super) fn writers_changed(&mut self) -> Result<(), Fatal> {
         self.follow_lost_turns()?;
         self.follow_services();
-        let (rules, name) = (self.index.rules(), self.writer_name());
+        let rules = self.index.rules();
+        let name = self.writer_name();
         let own = rules.writers().filter(|(_, writer)| writer.node == name);
-        let (own, fences): (Vec<_>, _) =
-            (own.map(|(path, _)| path).collect(), Fences::against(name, rules));
+        let own: Vec<_> = own.map(|(path, _)| path).collect();
+        let fences = Fences::against(name, rules);
         if self.is_live() && own.iter().any(|path| !self.writers.own.contains(path)) {
             // Otherwise a power outage could make this node forget which versions its programs began with.
             self.checkpoint_within(0);

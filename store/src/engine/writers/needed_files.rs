@@ -43,7 +43,8 @@ impl Needs {
     fn spoil(&mut self, cause: &RelPath, now_ms: u64) {
         let first_ms = self.streak.as_ref().map_or(now_ms, |streak| streak.first_ms);
         self.streak = Some(SpoiledStreak { first_ms, last_ms: now_ms, last_cause: cause.clone() });
-        (self.is_spoiled, self.files) = (true, BTreeSet::new());
+        self.is_spoiled = true;
+        self.files = BTreeSet::new();
     }
 
     fn spoiled_for_ms(&self) -> u64 {

@@ -42,7 +42,8 @@ impl Engine {
 
     /// The path that a row would get in the log, where a directory above it may have another name by now.
     fn path_as_proposed(&self, row: &Placed) -> Result<Option<RelPath>, Fatal> {
-        let (mut names, mut row) = (Vec::new(), row.clone());
+        let mut names = Vec::new();
+        let mut row = row.clone();
         while names.len() < DEPTH_MAX {
             let top = if row.parent == LocalId::QUARANTINE {
                 self.home_path_in_log(&row)?
@@ -115,8 +116,8 @@ impl Engine {
         // Without the right to place, the file would stay and be kept again with each edit.
         if !self.may(Activity::Place)
             || is_half_patched.is_none()
-            || is_users && has_bytes && self.is_busy_database((id, row), &fence)?
-            || is_users && !self.set_aside_row((id, row), what, has_bytes)?
+            || is_users && has_bytes && self.is_busy_database(id, row, &fence)?
+            || is_users && !self.set_aside_row(id, row, what, has_bytes)?
         {
             self.await_look(id, row, self.clock.now_ms + LOOK_MS)?;
             return Ok(true);
@@ -137,7 +138,8 @@ impl Engine {
     /// after the next commit, and a database with two names is never rolled back.
     fn is_busy_database(
         &mut self,
-        (id, row): (LocalId, &Placed),
+        id: LocalId,
+        row: &Placed,
         fence: &Fence,
     ) -> Result<bool, Fatal> {
         let found = self.open_database(row);
@@ -146,7 +148,7 @@ impl Engine {
             return Ok(recover(&dir, &database));
         }
         if self.writers.busy_databases.insert(id) {
-            self.set_aside_row((id, row), KEPT_WHEN_CLOSED, false)?;
+            self.set_aside_row(id, row, KEPT_WHEN_CLOSED, false)?;
             self.report_set_aside(fence);
         }
         Ok(true)
@@ -165,7 +167,7 @@ impl Engine {
         self.pending.unqueue(id);
         let mut row = row.clone();
         if let Some(body) = row.seen.as_ref().and_then(|seen| seen.body.clone())
-            && self.set_aside_row((id, &row), "changed", true)?
+            && self.set_aside_row(id, &row, "changed", true)?
             && let Some(base) = &mut row.base
         {
             base.view.body = body;

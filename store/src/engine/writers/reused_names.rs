@@ -81,7 +81,8 @@ impl Engine {
     /// Before a look is taken in: notes whether the file that the row at its name shows was deleted.
     pub(in crate::engine) fn note_deletion(
         &mut self,
-        (parent, name): (LocalId, &Name),
+        parent: LocalId,
+        name: &Name,
         hint: Hint,
     ) -> Result<(), Fatal> {
         if self.writers.own.is_empty() {
@@ -112,7 +113,8 @@ impl Engine {
     /// A row takes in what was seen at its name. Returns the hint with the deletion that an earlier look has reported.
     pub(in crate::engine) fn note_successor(
         &mut self,
-        (id, row): (LocalId, &Placed),
+        id: LocalId,
+        row: &Placed,
         is_unchanged: bool,
         hint: Hint,
     ) -> Result<Hint, Fatal> {

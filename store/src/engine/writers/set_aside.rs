@@ -73,7 +73,8 @@ pub(in crate::engine) fn keep(
     match from.link(name, to, kept) {
         Err(FolderError::Exists(_)) if to.stat(kept)?.same_inode(&stat) => Ok(()),
         Err(FolderError::Blocked { .. } | FolderError::Other { .. }) if stat.kind == Kind::File => {
-            let (original, target): (File, File) = (from.open_read(name)?, to.create_new(kept)?);
+            let original: File = from.open_read(name)?;
+            let target: File = to.create_new(kept)?;
             let copied = copy(&original, &target, stat.size).map_err(|error| failure(to, &error));
             copied.inspect_err(|_| drop(to.unlink(kept)))
         }
@@ -145,7 +146,8 @@ impl Engine {
     /// Lists the change of a row, and keeps its file if that `has_bytes` of its own. False if the disk refuses.
     pub(super) fn set_aside_row(
         &mut self,
-        (id, row): (LocalId, &Placed),
+        id: LocalId,
+        row: &Placed,
         what: &str,
         has_bytes: bool,
     ) -> Result<bool, Fatal> {
@@ -203,8 +205,8 @@ impl Engine {
 
     /// The set for a change. The admin may have deleted the last one.
     fn open_set(&mut self, is_new: bool, is_problem: bool) -> Result<Dir, FolderError> {
-        let (sets, now_ms) =
-            (directory(&self.disk.state.child(DISCARDED)?, &made(SETS))?, self.clock.now_ms);
+        let sets = directory(&self.disk.state.child(DISCARDED)?, &made(SETS))?;
+        let now_ms = self.clock.now_ms;
         let open = self.writers.set.as_mut().filter(|it| !is_new && now_ms < it.used_ms + PAUSE_MS);
         // A deleted set that was a problem must not come back as one.
         let fits = |set: &Name| match (is_problem, lacks_contents(set)) {

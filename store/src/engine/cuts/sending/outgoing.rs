@@ -69,7 +69,8 @@ impl OutgoingCut {
         mut offer: impl FnMut(RelPath, &CutFile) -> Ticket,
     ) -> Self {
         let SealedCut { directory, token, paused_ms, steps: sealed, companions } = cut;
-        let (mut offers, mut steps) = (BTreeMap::new(), Vec::with_capacity(sealed.len()));
+        let mut offers = BTreeMap::new();
+        let mut steps = Vec::with_capacity(sealed.len());
         for (step, sealed) in sealed.into_iter().enumerate() {
             if let Step::Put { path, content: CutContent::File(file) } = &sealed
                 && file.stat.size > 0
@@ -150,14 +151,15 @@ impl OutgoingCut {
         let Some(offer) = self.offers.get_mut(&ticket) else { return };
         let Some(Step::Put { content: new, .. }) = self.steps.get_mut(offer.step) else { return };
         let sent = Body::File { size: part.size, content: part.content };
-        let (body, is_first) =
-            (if offer.is_patch { new.body.clone() } else { sent }, offer.holders.is_empty());
+        let body = if offer.is_patch { new.body.clone() } else { sent };
+        let is_first = offer.holders.is_empty();
         let is_as_sealed =
             if is_first { offer.ctime.is_none_or(|it| it == stat.ctime) } else { new.body == body };
         if !is_as_sealed {
             return self.spoil(ticket);
         }
-        (new.body, offer.holders) = (body, part.holders.iter().copied().collect());
+        new.body = body;
+        offer.holders = part.holders.iter().copied().collect();
         self.awaited.remove(&ticket);
         self.full_nodes.remove(&ticket);
         if is_first && !self.contents.insert(part.content) {
@@ -203,7 +205,9 @@ impl OutgoingCut {
         let steps = first_part(rest).to_vec();
         let is_last = steps.len() == rest.len();
         let offset = u32::try_from(self.collected).unwrap_or(u32::MAX);
-        let (directory, token, number) = (self.directory.clone(), self.token, self.number);
+        let directory = self.directory.clone();
+        let token = self.token;
+        let number = self.number;
         let mut ops = vec![Op::Cut(CutPart { directory, token, number, offset, steps, is_last })];
         if !is_last {
             return CutEntry { ops, holders: None, wall_ms: None };

@@ -59,7 +59,8 @@ impl Census {
     }
 
     fn owner_use(&self, kind: AccountKind, row: &Placed, seen: &Seen) -> Option<AccountUse> {
-        let (account, held) = (seen.owner.as_ref()?.get(kind), seen.stat.ids().get(kind));
+        let account = seen.owner.as_ref()?.get(kind);
+        let held = seen.stat.ids().get(kind);
         // A bare number that a program of this host chose means here whatever the host makes of it.
         let is_local = || {
             account.name().is_empty() && author_of_base(row).is_none_or(|author| author == self.me)

@@ -162,7 +162,8 @@ impl Engine {
             return Ok(Some(Delay::Unseen(after.ctime)));
         }
         let now = self.seen_again((row.parent, &row.name), after, seen.body.clone(), seen)?;
-        let (is_edited, is_seen) = (now.attributes() != seen.attributes(), now.stat == after);
+        let is_edited = now.attributes() != seen.attributes();
+        let is_seen = now.stat == after;
         self.set_row(id, Some(&Placed { seen: Some(now), ..row }))?;
         if is_edited {
             self.settle(id)?;
@@ -182,8 +183,9 @@ impl Engine {
         if !before.same_inode(&seen.stat) || self.inbound.writes_to(&before) {
             return Err(Delay::Busy);
         }
-        let (owner, mut ids, mut stat) =
-            (self.seen(before, None, Some(seen)).owner, before.ids(), before);
+        let owner = self.seen(before, None, Some(seen)).owner;
+        let mut ids = before.ids();
+        let mut stat = before;
         for used in uses {
             // A user's `chown` stays, even if it is not reported yet.
             if let AccountUse::Owner { kind, account, .. } = used

@@ -98,8 +98,9 @@ impl Engine {
         }
         let mut meant = owner.clone();
         for kind in AccountKind::ALL {
-            let (own, account, held) =
-                (owner.get(kind), agreed.get(kind), seen.stat.ids().get(kind));
+            let own = owner.get(kind);
+            let account = agreed.get(kind);
+            let held = seen.stat.ids().get(kind);
             if own.id() == held
                 && (held == 0 || own.name().is_empty())
                 && self.disk.owners.accounts.owner_id(kind, account) == Ok(held)

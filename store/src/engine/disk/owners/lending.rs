@@ -42,7 +42,8 @@ impl Owners {
         seen: &Seen,
         wanted: &Owner,
     ) -> Result<Option<u32>, AccountUnknown> {
-        let (who, held) = (wanted.get(kind).principal(), seen.stat.ids().get(kind));
+        let who = wanted.get(kind).principal();
+        let held = seen.stat.ids().get(kind);
         let Some(account) = seen.owner.as_ref().map(|it| it.get(kind)) else { return Ok(None) };
         let is_kept = account.principal() == who
             && self.accounts.other_holder(kind, &who, held)?.is_some()
@@ -99,7 +100,8 @@ impl Engine {
         else {
             return Ok(KeptNumbers::new());
         };
-        let (wanted, mut kept) = (record.attributes.xattrs.lists(), KeptNumbers::new());
+        let wanted = record.attributes.xattrs.lists();
+        let mut kept = KeptNumbers::new();
         if self.disk.owners.has_former_entries(&wanted)
             && let Ok((found, _)) =
                 self.dir(parent).and_then(|it| it.user_attributes(&name, &seen.stat))

@@ -46,7 +46,8 @@ fn effect(used: &AccountUse) -> String {
 fn difference(used: &AccountUse, holder: &str) -> (String, String) {
     let (kind, who) = used.account();
     let flag = if kind == AccountKind::Group { "--group " } else { "" };
-    let (old, new) = (shell_word(bare(&who)), shell_word(holder));
+    let old = shell_word(bare(&who));
+    let new = shell_word(holder);
     let (what, otherwise) = match used {
         AccountUse::Owner { .. } => ("files", "give them to the right account with chown"),
         AccountUse::Listed { .. } => ("ACL entries", "create the account, and it gets them back"),
@@ -73,7 +74,8 @@ impl Engine {
     /// The problems with accounts. Any user of the host may read them, so they name no file.
     pub(in crate::engine) fn account_alarms(&mut self) -> Vec<Alarm> {
         self.review_accounts();
-        let (backlog, node) = (&self.disk.owners.backlog, &self.name);
+        let backlog = &self.disk.owners.backlog;
+        let node = &self.name;
         let mut alarms = Vec::from_iter(self.missing_accounts_alarm());
         alarms.extend(self.changed_accounts_alarm());
         if backlog.uncorrected().any(|(_, delay)| matches!(delay, Delay::Failed(_))) {
@@ -125,7 +127,8 @@ impl Engine {
     }
 
     fn changed_accounts_alarm(&self) -> Option<Alarm> {
-        let (owners, mut parts) = (&self.disk.owners, BTreeMap::new());
+        let owners = &self.disk.owners;
+        let mut parts = BTreeMap::new();
         for (used, verdict) in
             owners.verdicts.all().filter(|(used, it)| owners.is_problem(used, it))
         {
@@ -180,7 +183,8 @@ impl Engine {
         &self,
         path: &RelPath,
     ) -> Result<Option<String>, Fatal> {
-        let (Owners { backlog, verdicts, .. }, node) = (&self.disk.owners, &self.name);
+        let Owners { backlog, verdicts, .. } = &self.disk.owners;
+        let node = &self.name;
         if verdicts.delays_waits(self.clock.now_ms) {
             return Ok(Some(format!("{node} is looking up the accounts of its files")));
         }
@@ -204,7 +208,8 @@ impl Engine {
 
     /// What `why` says about the accounts of a row.
     pub(in crate::engine) fn account_work(&self, id: LocalId) -> Result<Vec<PendingWork>, Fatal> {
-        let (owners, mut work) = (&self.disk.owners, Vec::new());
+        let owners = &self.disk.owners;
+        let mut work = Vec::new();
         for used in self.row(id)?.iter().flat_map(|row| owners.uses(row)) {
             let (kind, who) = used.account();
             let (text, action) = match owners.verdicts.get(&used) {

@@ -116,7 +116,8 @@ impl Engine {
                 // Before that level, a list that names nobody is read as none.
                 let is_wrong = stand_ins.note_listed(*kind, who, accounts)?
                     && self.index.level() >= Level::RULES;
-                let (local, mut holder) = (accounts.local_principal(*kind, who)?, None);
+                let local = accounts.local_principal(*kind, who)?;
+                let mut holder = None;
                 for number in stand_ins.listed_as(*kind, who).flatten().filter(|_| local.is_missing)
                 {
                     holder = holder.or(accounts.other_holder(*kind, who, number)?);
@@ -159,7 +160,8 @@ impl Engine {
 
     /// Whether files can get this number at all. They cannot on vfat, with root squash, or outside a user namespace's map.
     fn can_give_to(&mut self, kind: AccountKind, id: u32) -> bool {
-        let (staging, name) = (&self.disk.staging, Name::made(UNFINISHED_FILE.to_owned()));
+        let staging = &self.disk.staging;
+        let name = Name::made(UNFINISHED_FILE.to_owned());
         let try_it = || {
             staging.create_anew(&name)?;
             let mut ids = staging.stat(&name)?.ids();

@@ -174,7 +174,8 @@ impl StandIns {
         who: &Principal,
         accounts: &mut Accounts,
     ) -> Result<bool, AccountUnknown> {
-        let (key, id) = ((kind, who.clone()), accounts.id_of(kind, who)?);
+        let key = (kind, who.clone());
+        let id = accounts.id_of(kind, who)?;
         if id.is_none() {
             self.current.unrecorded.remove(&key);
         }
@@ -273,7 +274,8 @@ impl StandIns {
     /// All corrections are made. Their notes leave the disk when `sync` has succeeded.
     pub(super) fn end(&mut self, sync: Background<bool>) {
         self.current.owners.clear();
-        (self.may_be_undone, self.sync) = (false, Some(sync));
+        self.may_be_undone = false;
+        self.sync = Some(sync);
     }
 
     pub(super) fn has_to_save(&self) -> bool {
@@ -290,7 +292,8 @@ impl StandIns {
         if let Some(is_synced) = self.sync.as_ref().and_then(|sync| sync.result(Duration::ZERO)) {
             self.sync = None;
             if is_synced {
-                (self.durable, self.is_unsaved) = (self.current.clone(), true);
+                self.durable = self.current.clone();
+                self.is_unsaved = true;
             }
         }
         if self.is_unsaved {

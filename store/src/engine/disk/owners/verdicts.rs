@@ -101,7 +101,8 @@ impl Verdicts {
         if self.is_complete() && now_ms >= self.next_refresh_ms && !self.watched.is_empty() {
             accounts.forget_missing_names();
             self.open.clone_from(&self.watched);
-            (self.next_try_ms, self.patient_until_ms) = (0, now_ms + PATIENCE_MS);
+            self.next_try_ms = 0;
+            self.patient_until_ms = now_ms + PATIENCE_MS;
             self.next_refresh_ms = now_ms + WATCHFUL_MS;
         }
     }
@@ -113,7 +114,8 @@ impl Verdicts {
         }
         let version = accounts.version();
         if std::mem::replace(&mut self.version, version) != version {
-            (self.next_try_ms, self.next_full_ms) = (0, 0);
+            self.next_try_ms = 0;
+            self.next_full_ms = 0;
             self.patient_until_ms = now_ms + PATIENCE_MS;
         }
         if now_ms >= self.next_full_ms {

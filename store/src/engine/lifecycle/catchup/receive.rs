@@ -138,7 +138,8 @@ impl Engine {
         self.begin_backfill(before)?;
         self.snapshots_changed();
         self.mirrors_changed();
-        let (at, members) = (self.index.position(), self.index.members().clone());
+        let at = self.index.position();
+        let members = self.index.members().clone();
         // Files of the new state may be as old as the last one that was placed.
         self.inbound.unplaced.begin(Index::ZERO);
         // Files that wait for something may not need it any more.

@@ -69,7 +69,9 @@ impl StateReceiver {
         let pause = ANSWER_MS.saturating_mul(1 << self.refused.min(5)).min(REFUSED_MS_MAX);
         let pause = if reason.is_some() { pause } else { ANSWER_MS };
         self.next_ms = now_ms + pause;
-        (self.from, self.cursor, self.unanswered) = (self.leader, None, 0);
+        self.from = self.leader;
+        self.cursor = None;
+        self.unanswered = 0;
         self.importer = importer;
         self.refused_reason = reason.or(self.refused_reason.take());
     }
@@ -92,14 +94,16 @@ impl StateReceiver {
         self.unanswered += 1;
         if self.unanswered > SILENT_MAX && self.from != self.leader {
             log::info!("event=state_giver_silent from={} leader={}", self.from, self.leader);
-            (self.from, self.unanswered) = (self.leader, 0);
+            self.from = self.leader;
+            self.unanswered = 0;
         }
         true
     }
 
     /// A page was received; the next one begins at `next`.
     pub(super) fn page_received(&mut self, next: Option<Cursor>) {
-        (self.cursor, self.unanswered) = (next, 0);
+        self.cursor = next;
+        self.unanswered = 0;
     }
 
     /// Whether a state of this position connects to the log of the leader.

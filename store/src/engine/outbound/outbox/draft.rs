@@ -163,7 +163,8 @@ impl Draft {
     /// Moves a thing from `home` to a temporary name, so that another one can have its name.
     pub(super) fn step_aside(
         &mut self,
-        (id, file): (LocalId, FileId),
+        id: LocalId,
+        file: FileId,
         home: Location,
         to: Location,
         bytes: usize,

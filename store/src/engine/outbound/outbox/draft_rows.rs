@@ -216,12 +216,13 @@ impl Engine {
         };
         let at =
             |name: Name| Location { parent: Parent::Id(parent), path: directory.join(&name), name };
-        let (home, to) = (at(name), at(temporary_name(file)));
+        let home = at(name);
+        let to = at(temporary_name(file));
         let bytes = (home.path.as_bytes().len() + to.path.as_bytes().len()) * 2;
         if !draft.has_room(bytes) {
             return Ok(Drafted::Full);
         }
-        draft.step_aside((id, file), home, to, bytes);
+        draft.step_aside(id, file, home, to, bytes);
         Ok(Drafted::Taken)
     }
 
@@ -448,7 +449,7 @@ impl Engine {
         match self.dir(row.parent).and_then(|dir| dir.read_small(&row.name, INLINE_BYTES_MAX)) {
             Ok((_, Some(data))) if content.names(&data) => Ok(Some(data)),
             Ok((stat, Some(data)))
-                if self.suspects_rot_in_change((id, row), &stat, ContentId::of(&data))? =>
+                if self.suspects_rot_in_change(id, row, &stat, ContentId::of(&data))? =>
             {
                 Ok(None)
             }

@@ -266,7 +266,9 @@ fn empty(places: &mut impl Places, visit: &mut Visit) -> Result<Need, Fatal> {
 
 /// The thing that must leave a directory before the directory can go into `parent`.
 fn way_out(places: &mut impl Places, id: LocalId, parent: LocalId) -> Result<Need, Fatal> {
-    let (mut first, mut waits, mut at) = (None, None, Some(parent));
+    let mut first = None;
+    let mut waits = None;
+    let mut at = Some(parent);
     for _ in 0..DEPTH_MAX {
         let Some(here) = at.filter(|here| *here != LocalId::ROOT) else { return Ok(Need::Nothing) };
         if here == id {

@@ -57,7 +57,8 @@ impl Engine {
         &mut self,
         id: LocalId,
         is_large: bool,
-        (base, agreed): (&Base, &Agreed),
+        base: &Base,
+        agreed: &Agreed,
     ) -> Result<PlannedChange, Fatal> {
         if agreed.version != base.version {
             // Another node edited it, so it comes back.
@@ -103,7 +104,9 @@ impl Engine {
         if moved && !self.is_standing(row.parent)? {
             return Ok(PlannedChange::Waits(Blocker::Directory));
         }
-        let (parent, name, was) = (row.parent, row.name.clone(), Some(was));
+        let parent = row.parent;
+        let name = row.name.clone();
+        let was = Some(was);
         Ok(PlannedChange::Stand(Standing { parent, name, kind, was }))
     }
 
@@ -115,7 +118,8 @@ impl Engine {
         }
         let kind =
             if now == folder::Kind::Directory { TreeKind::Directory } else { TreeKind::Leaf };
-        let (parent, name) = (row.parent, row.name.clone());
+        let parent = row.parent;
+        let name = row.name.clone();
         PlannedChange::Stand(Standing { parent, name, kind, was: None })
     }
 }
@@ -148,7 +152,7 @@ impl Places for Drafting<'_> {
         let now = row.seen.as_ref().map(|seen| seen.stat.kind);
         match (now, &row.base, &agreed) {
             (None, Some(base), Some(agreed)) => {
-                engine.change_of_deleted(id, is_large, (base, agreed))
+                engine.change_of_deleted(id, is_large, base, agreed)
             }
             (None, ..) => Ok(PlannedChange::Stay),
             // A new directory does not wait: it may hold the large file that the others wait for.

@@ -74,7 +74,7 @@ pub(super) fn copy(
     for original in &mut originals {
         original.readers = readers;
     }
-    originals.iter().try_for_each(|original| copy_entry(original, (from, to), staging))
+    originals.iter().try_for_each(|original| copy_entry(original, from, to, staging))
 }
 
 /// Lists what is to be copied. `room` is the number of entries and bytes that are left.
@@ -86,7 +86,8 @@ fn survey(
 ) -> Result<Vec<Original>, NotCopied> {
     let mut originals = Vec::new();
     for name in names {
-        let (stat, mut entries) = (dir.stat(&name)?, Vec::new());
+        let stat = dir.stat(&name)?;
+        let mut entries = Vec::new();
         let left = room.0.checked_sub(1).zip(room.1.checked_sub(stat.size));
         *room = left.filter(|_| depth > 0).ok_or(NotCopied::TooLarge)?;
         match stat.kind {
@@ -107,14 +108,10 @@ fn survey(
     Ok(originals)
 }
 
-fn copy_entry(
-    original: &Original,
-    (from, to): (&Dir, &Dir),
-    staging: &Dir,
-) -> Result<(), NotCopied> {
+fn copy_entry(original: &Original, from: &Dir, to: &Dir, staging: &Dir) -> Result<(), NotCopied> {
     let is_directory = original.stat.kind == Kind::Directory;
     let staged = Name::made(if is_directory { STAGED_DIRECTORY } else { STAGED_FILE }.into());
-    let placed = stage(original, from, (staging, &staged)).and_then(|made| {
+    let placed = stage(original, from, staging, &staged).and_then(|made| {
         staging.rename_no_replace(&staged, to, &original.name)?;
         Ok(made)
     });
@@ -123,14 +120,15 @@ fn copy_entry(
     }
     let Some(made) = placed? else { return Ok(()) };
     let below = from.open_dir(&original.name)?;
-    original.entries.iter().try_for_each(|entry| copy_entry(entry, (&below, &made), staging))
+    original.entries.iter().try_for_each(|entry| copy_entry(entry, &below, &made, staging))
 }
 
 /// Makes the copy of one entry in staging. Returns it if it is a directory, which is still empty.
 fn stage(
     Original { name, stat, readers, .. }: &Original,
     from: &Dir,
-    (staging, staged): (&Dir, &Name),
+    staging: &Dir,
+    staged: &Name,
 ) -> Result<Option<Dir>, NotCopied> {
     let mut made = None;
     match stat.kind {

@@ -119,7 +119,8 @@ impl Engine {
         }
         let old = self.tables()?.shared(id)?;
         let place = |row: &Placed| Some((DirectoryKey::of_row(row)?, row.parent, row.name.clone()));
-        let (was, is) = (old.as_deref().and_then(place), new.and_then(place));
+        let was = old.as_deref().and_then(place);
+        let is = new.and_then(place);
         // Without a birth time, a new directory with the same inode number would be taken for it.
         let is_distinct = |key: &DirectoryKey| key.btime != Time::default();
         if let Some((key, ..)) = was.as_ref().filter(|_| was != is)
@@ -174,7 +175,8 @@ impl Engine {
             if let Some(former) = self.key_of(parent)?.and_then(|key| departures.left_by(key))
                 && self.tables()?.is_nameless(parent)?
             {
-                (rules, succeeded_at) = (former.rules.clone(), former.succeeded_at);
+                rules = former.rules.clone();
+                succeeded_at = former.succeeded_at;
             }
             below = self.row(parent)?;
         }
@@ -203,8 +205,9 @@ impl Engine {
         self.sightings.ignoring.departures.found(key);
         self.sightings.ignoring.stale = true;
         self.refresh_rules()?;
-        let (to, now_ms, has_scanned) =
-            (self.path_of_row(id)?, self.clock.now_ms, self.has_scanned());
+        let to = self.path_of_row(id)?;
+        let now_ms = self.clock.now_ms;
+        let has_scanned = self.has_scanned();
         let is_as_before =
             to.as_ref() == Some(&former.path) && former.rules == self.sightings.ignoring.here;
         // Moving an ignored directory releases what it holds.
@@ -240,7 +243,9 @@ impl Engine {
         id: LocalId,
         mut rest: Unsearched,
     ) -> Result<Unsearched, Fatal> {
-        let (key, by, now_ms) = (rest.top, rest.by, self.clock.now_ms);
+        let key = rest.top;
+        let by = rest.by;
+        let now_ms = self.clock.now_ms;
         rest.seen_ms = now_ms;
         let (Ok(top), Some(former)) = (self.dir(id), rest.from.first().cloned()) else {
             return Ok(rest);
@@ -272,7 +277,8 @@ impl Engine {
             };
             let entries =
                 search.found.into_iter().filter(is_kept).map(|(below, _)| below).collect();
-            let (path, is_own) = (former.path, by == MovedBy::User);
+            let path = former.path;
+            let is_own = by == MovedBy::User;
             let home =
                 Home { directory: key, path, entries, is_own, replaced_ms: None, since_ms: now_ms };
             self.sightings.ignoring.pins.moved(home, search.to.as_ref());
@@ -341,7 +347,8 @@ impl Engine {
         if self.sightings.ignoring.pins.get(at.key, name).is_some() {
             return Ok(true);
         }
-        let (below, is_directory) = (at.below.join(name), kind == Kind::Directory);
+        let below = at.below.join(name);
+        let is_directory = kind == Kind::Directory;
         let path = search.to.as_ref().map(|to| joined(to, &below));
         if search.rest.pinning == Pinning::Unvouched {
             return path.map_or(Ok(false), |path| self.pin_unvouched(at, name, path, kind));

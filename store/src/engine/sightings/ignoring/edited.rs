@@ -55,7 +55,8 @@ impl Engine {
 
     /// The edited ignore files.
     pub(in crate::engine) fn edited_rules(&mut self) -> Vec<LocalId> {
-        let (edited, pending) = (&mut self.sightings.ignoring.edited, &self.pending);
+        let edited = &mut self.sightings.ignoring.edited;
+        let pending = &self.pending;
         edited.retain(|id, _| {
             pending.is_ahead(*id) || pending.is_held(*id) || pending.awaits_look(*id)
         });

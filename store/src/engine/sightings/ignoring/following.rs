@@ -85,13 +85,15 @@ impl Engine {
     pub(super) fn follow_by_default(
         &mut self,
         home: &Home,
-        (source, target): (LocalId, LocalId),
+        source: LocalId,
+        target: LocalId,
     ) -> Result<Vec<RelPath>, Fatal> {
         if !self.untracks() {
             return Ok(home.entries.clone());
         }
         let is_renamed = self.came_by_rename(target)?;
-        let (mut all, mut done) = (Vec::new(), BTreeSet::new());
+        let mut all = Vec::new();
+        let mut done = BTreeSet::new();
         for entry in &home.entries {
             let Ok(stray) = or_waits(self.find_stray(home, source, entry))? else { continue };
             let Some(stray) = stray else {
@@ -177,14 +179,16 @@ impl Engine {
     ) -> Placing<()> {
         let Prospect::Ready(way) = self.find_entry(directories, entry)? else { return Ok(()) };
         let Homecoming { name, from, to, .. } = &way;
-        let (source, target) = (self.dir_step(*from)?, self.dir_step(*to)?);
+        let source = self.dir_step(*from)?;
+        let target = self.dir_step(*to)?;
         let copied = Trail::Copied(stray.path.clone(), Stamp::of(&stray.stat));
         if target.look(name).known().map_err(WaitReason::Blocked)?.is_some()
             || self.is_coming(*to, name)?
         {
             // After a rollback the original is in use again, and its copy is the spare one.
             if let Some(key) = self.key_of(*to)? {
-                let (original, copy) = ((key, name.clone()), stray.key.clone());
+                let original = (key, name.clone());
+                let copy = stray.key.clone();
                 self.sightings.ignoring.trails.roll_back(&original, copy, stray.path.clone());
             }
             if !self.save_trails() {
@@ -237,7 +241,8 @@ impl Engine {
         if !self.untracks() {
             return Ok(Readers::Same);
         }
-        let (mut from, mut to) = (way.from, way.to);
+        let mut from = way.from;
+        let mut to = way.to;
         while let Some((old, new)) = self.row(from)?.zip(self.row(to)?) {
             let both = old.seen.as_ref().zip(new.seen.as_ref());
             if !both
@@ -248,7 +253,8 @@ impl Engine {
             if from == source {
                 return Ok(Readers::Same);
             }
-            (from, to) = (old.parent, new.parent);
+            from = old.parent;
+            to = new.parent;
         }
         Ok(Readers::Owner)
     }
@@ -260,7 +266,8 @@ impl Engine {
 
     /// The lines of STATUS about the trails. Drops those whose entries are gone.
     pub(super) fn trail_lines(&mut self) -> Result<Vec<String>, Fatal> {
-        let (mut copied, mut left) = (BTreeMap::new(), Vec::new());
+        let mut copied = BTreeMap::new();
+        let mut left = Vec::new();
         let mut trails = self.sightings.ignoring.trails.all();
         // After several deployments, the copy at a path comes from the youngest directory.
         trails.sort_by_key(|((directory, _), _)| directory.btime);

@@ -106,12 +106,14 @@ impl Engine {
 
     /// The parts of all unfinished searches that lie in a directory.
     fn gaps_in(&self, directory: LocalId) -> Result<Vec<Unsearched>, Fatal> {
-        let (all, mut parts) = (&self.sightings.ignoring.gaps.all, Vec::new());
+        let all = &self.sightings.ignoring.gaps.all;
+        let mut parts = Vec::new();
         if all.is_empty() {
             return Ok(parts);
         }
         let Some(key) = self.key_of(directory)? else { return Ok(parts) };
-        let (mut at, mut below) = (directory, RelPath::root());
+        let mut at = directory;
+        let mut below = RelPath::root();
         for _ in 0..DEPTH_MAX {
             let top = self.key_of(at)?;
             parts.extend(
@@ -120,7 +122,8 @@ impl Engine {
                     .filter_map(|it| it.part_in(key, &below)),
             );
             let Some(row) = self.row(at)? else { break };
-            (at, below) = (row.parent, joined(&RelPath::root().join(&row.name), &below));
+            at = row.parent;
+            below = joined(&RelPath::root().join(&row.name), &below);
         }
         Ok(parts)
     }

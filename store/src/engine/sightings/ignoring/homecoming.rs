@@ -64,7 +64,7 @@ impl Engine {
                 if let Some((source, target)) = self.replacement(at)?
                     && let Some(mut home) = self.sightings.ignoring.pins.homes().get(at).cloned()
                 {
-                    home.entries = self.follow_by_default(&home, (source, target))?;
+                    home.entries = self.follow_by_default(&home, source, target)?;
                     if home.is_own {
                         self.copy_home(&home, source, target)?;
                     } else {
@@ -94,13 +94,15 @@ impl Engine {
 
     /// Moves the entries of one home, and returns whether any is done.
     fn bring_home(&mut self, home: &Home, source: LocalId, target: LocalId) -> Result<bool, Fatal> {
-        let (target_key, source_path) = (self.key_of(target)?, self.path_of_row(source)?);
+        let target_key = self.key_of(target)?;
+        let source_path = self.path_of_row(source)?;
         let is_opposite =
             |it: &Home| Some(it.directory) == target_key && Some(&it.path) == source_path.as_ref();
         let opposite = self.sightings.ignoring.pins.homes().iter().filter(|it| is_opposite(it));
         let opposite: BTreeSet<_> = opposite.flat_map(|it| it.entries.iter().cloned()).collect();
         let is_deleted = self.is_deleted_in_log(source)?;
-        let (mut done, mut stay_in_target) = (BTreeSet::new(), BTreeSet::new());
+        let mut done = BTreeSet::new();
+        let mut stay_in_target = BTreeSet::new();
         let mut transfers = Vec::new();
         for entry in &home.entries {
             match or_waits(self.prepare_transfer((source, target), entry, &opposite))? {
@@ -194,7 +196,8 @@ impl Engine {
         Homecoming { name, from, to, .. }: &Homecoming,
         readers: Readers,
     ) -> Placing<()> {
-        let (source, target) = (self.dir_step(*from)?, self.dir_step(*to)?);
+        let source = self.dir_step(*from)?;
+        let target = self.dir_step(*to)?;
         let path = self.path_of_row(*to)?.unwrap_or_default().join(name);
         let keys = self.key_of(*from)?.zip(self.key_of(*to)?);
         let Some((entry, there)) =
@@ -211,7 +214,7 @@ impl Engine {
         }
         self.pin_in_target(name, *from, *to)?;
         let mut names = vec![name.clone()];
-        names.extend(self.side_files_to_follow((*from, &source), name)?);
+        names.extend(self.side_files_to_follow(*from, &source, name)?);
         let trail = match copies::copy(names, (&source, &target), &self.disk.staging, readers) {
             Ok(()) => {
                 if self.may_log() {
@@ -261,7 +264,8 @@ impl Engine {
         entry: &RelPath,
     ) -> Placing<Prospect> {
         let Some((between, name)) = entry.split() else { return Ok(Prospect::Void) };
-        let (mut from, mut models) = (source, Vec::new());
+        let mut from = source;
+        let mut models = Vec::new();
         for name in between.names() {
             let Some((id, row)) = self.row_at(from, &name)? else { return Ok(Prospect::Void) };
             from = id;
@@ -310,8 +314,9 @@ impl Engine {
             losing: Vec::new(),
             conflict_of: None,
         };
-        let (local, dir) = (self.rows.new_id(), self.dir_step(parent)?);
-        self.expose_new(local, (parent, &dir), deleted_id(local), &record)?;
+        let local = self.rows.new_id();
+        let dir = self.dir_step(parent)?;
+        self.expose_new(local, parent, &dir, deleted_id(local), &record)?;
         self.keep_for_ignored(local);
         Ok(local)
     }
@@ -402,13 +407,11 @@ impl Engine {
 
     pub(super) fn transfer(&mut self, transfer: &Homecoming) -> Placing<()> {
         let Homecoming { name, from, to, is_exchange, .. } = transfer;
-        let (source, target) = (self.dir_step(*from)?, self.dir_step(*to)?);
-        let going = self.side_files_to_follow((*from, &source), name)?;
-        let coming = if *is_exchange {
-            self.side_files_to_follow((*to, &target), name)?
-        } else {
-            Vec::new()
-        };
+        let source = self.dir_step(*from)?;
+        let target = self.dir_step(*to)?;
+        let going = self.side_files_to_follow(*from, &source, name)?;
+        let coming =
+            if *is_exchange { self.side_files_to_follow(*to, &target, name)? } else { Vec::new() };
         let moved = if *is_exchange {
             source.exchange(name, &target, name)
         } else {

@@ -130,7 +130,7 @@ impl Engine {
     pub(in crate::engine) fn saw_ignored(&mut self, path: &RelPath) -> Result<(), Fatal> {
         let Some((directory, name)) = path.split() else { return Ok(()) };
         let Some(parent) = self.resolve_local(&directory)? else { return Ok(()) };
-        self.review_left_out((parent, &name), path)?;
+        self.review_left_out(parent, &name, path)?;
         self.try_kept(parent)?;
         let Some((id, row)) = self.row_at(parent, &name)? else { return Ok(()) };
         if !self.is_ignored_row(id, &row)? {
@@ -227,9 +227,11 @@ impl Engine {
     /// would need another name.
     pub(in crate::engine) fn would_be_unignored(
         &mut self,
-        (parent, from): (LocalId, &Dir),
+        parent: LocalId,
+        from: &Dir,
         name: &Name,
-        (into, to): (LocalId, &Dir),
+        into: LocalId,
+        to: &Dir,
     ) -> Result<bool, Fatal> {
         if self.sightings.ignoring.is_empty() {
             return Ok(false);
@@ -359,7 +361,8 @@ impl Engine {
 
     /// Makes an ignored directory of the log, and those above it, if they were never placed on this disk.
     fn make_hidden_directory(&mut self, id: FileId) -> Placing<()> {
-        let (mut missing, mut at) = (Vec::new(), id);
+        let mut missing = Vec::new();
+        let mut at = id;
         while self.row_of(at)?.is_none()
             && let Some(record) = self.index.record(at)?
             && self.is_hidden(at, &record)?

@@ -88,7 +88,8 @@ impl Engine {
                 self.sightings.ignoring.last_versions.copying = Some(copying);
                 continue;
             }
-            let (staged, content) = (Name::made(STAGED.to_owned()), copying.version.content);
+            let staged = Name::made(STAGED.to_owned());
+            let content = copying.version.content;
             let is_wanted = copying.check.finish().is_ok() && !self.index.is_forgotten(content)?;
             if !is_wanted || !self.keep_in_history(&staged, content) {
                 drop(self.disk.staging.unlink(&staged));

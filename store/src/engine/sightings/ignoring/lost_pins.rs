@@ -168,7 +168,7 @@ impl Engine {
                     && loss.may_predate(&stat, wall_time(&self.disk.folder))
                     && !dir.database_beside(&name).surely_exists()
                     && !self.is_or_has_known_inode((&dir, &name), &stat)?
-                    && !self.is_version_of_log((&dir, &name), path, &stat)?
+                    && !self.is_version_of_log(&dir, &name, path, &stat)?
             }
             // It may have moved on, and be found again.
             Found::Absent | Found::Unknown(_) => true,
@@ -249,7 +249,8 @@ impl Engine {
     /// brings it up to date.
     fn is_version_of_log(
         &self,
-        (dir, name): (&Dir, &Name),
+        dir: &Dir,
+        name: &Name,
         path: &RelPath,
         stat: &Stat,
     ) -> Result<bool, Fatal> {

@@ -67,7 +67,9 @@ impl Engine {
         if !std::mem::take(&mut self.sightings.ignoring.stale) {
             return Ok(());
         }
-        let (mut agreed, mut here, mut dirs) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
+        let mut agreed = BTreeMap::new();
+        let mut here = BTreeMap::new();
+        let mut dirs = BTreeSet::new();
         let files: Vec<_> = self
             .sightings
             .ignoring

@@ -163,7 +163,9 @@ impl Engine {
     /// Adds the pins to the rules by path, and sends both to the watcher if they changed.
     pub(super) fn refresh_pins(&mut self) -> Result<(), Fatal> {
         let ignoring = &self.sightings.ignoring;
-        let (mut here, mut agreed, mut rows) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
+        let mut here = BTreeMap::new();
+        let mut agreed = BTreeMap::new();
+        let mut rows = BTreeSet::new();
         let mut paths = BTreeMap::new();
         for key in ignoring.pins.directories() {
             let Some(id) = self.row_of_directory(key)? else { continue };
@@ -291,12 +293,14 @@ impl Engine {
     /// Checks the pins of one directory, and returns whether one of them needs another check.
     fn check_pins_in(&mut self, key: DirectoryKey) -> Result<bool, Fatal> {
         self.refresh_rules()?;
-        let (row, now_ms) = (self.row_of_directory(key)?, self.clock.now_ms);
+        let row = self.row_of_directory(key)?;
+        let now_ms = self.clock.now_ms;
         let path = row.map_or(Ok(None), |id| self.path_of_row(id))?;
         let dir = row.and_then(|id| self.dir(id).ok());
         let is_standing = row.map_or(Ok(false), |id| self.is_standing(id))?;
         let rules = self.sightings.ignoring.here.clone();
-        let (mut is_undecided, mut has_lost_file) = (false, false);
+        let mut is_undecided = false;
+        let mut has_lost_file = false;
         let has_removed = self.sightings.ignoring.pins.retain_in(key, |name, pin| {
             let is_gone = dir.as_ref().is_some_and(|dir| dir.look(name) == Found::Absent);
             if row.is_some() && !is_gone {

@@ -234,7 +234,8 @@ impl Pins {
     pub(super) fn sweep(&mut self, at: Index) -> bool {
         let is_new = at > self.swept;
         if is_new {
-            (self.swept, self.is_unsaved) = (at, true);
+            self.swept = at;
+            self.is_unsaved = true;
         }
         is_new
     }

@@ -85,7 +85,8 @@ impl Engine {
                 after = Some(last.clone());
                 for (name, id) in page {
                     let Some(record) = self.index.record(id)? else { continue };
-                    let (at, is_dir) = (path.join(&name), record.body == Body::Directory);
+                    let at = path.join(&name);
+                    let is_dir = record.body == Body::Directory;
                     if now.by(&at, is_dir).is_some() {
                         continue;
                     }

@@ -113,7 +113,8 @@ impl Engine {
         if !self.protects_ignored() {
             return Ok(());
         }
-        let (at, mut searched) = (self.index.position().index, Vec::new());
+        let at = self.index.position().index;
+        let mut searched = Vec::new();
         for (id, old) in former {
             let new = self.sightings.ignoring.files.get(&id).filter(|new| new.dir == old.dir);
             if new.is_some_and(|new| new.content == old.content) {

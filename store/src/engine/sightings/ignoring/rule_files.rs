@@ -99,8 +99,9 @@ impl Engine {
 
     pub(super) fn store_rules(&mut self) -> Result<(), Fatal> {
         let former = std::mem::take(&mut self.sightings.ignoring.text_rows);
-        let (mut stored, mut text_rows, mut room) =
-            (Vec::new(), BTreeSet::new(), ROW_TEXT_BYTES_MAX);
+        let mut stored = Vec::new();
+        let mut text_rows = BTreeSet::new();
+        let mut room = ROW_TEXT_BYTES_MAX;
         for (id, file) in &self.sightings.ignoring.files {
             let mut text = file.rules.text();
             if let Some(text) = text.take_if(|text| text.len() > room)
@@ -192,7 +193,8 @@ impl Engine {
 
     /// The bytes of an ignore file, if the history has them.
     pub(super) fn kept_rule_bytes(&self, content: ContentId) -> Option<Vec<u8>> {
-        let (history, bytes_max) = (&self.disk.history, usize::try_from(INLINE_BYTES_MAX).ok()?);
+        let history = &self.disk.history;
+        let bytes_max = usize::try_from(INLINE_BYTES_MAX).ok()?;
         let object = history.open_object(content).and_then(|file| file.read_up_to(bytes_max).ok());
         object.or_else(|| history.read_packed(content)).filter(|it| content.names(it))
     }

@@ -44,7 +44,8 @@ impl Engine {
         path: &RelPath,
         further: &Ignored,
     ) -> Result<bool, Fatal> {
-        let (here, to_come) = (self.ignore_rules_here()?, self.rules_to_come()?);
+        let here = self.ignore_rules_here()?;
+        let to_come = self.rules_to_come()?;
         Ok([&*here, &to_come, further].iter().any(|it| it.undecodable_above(path).is_some()))
     }
 

@@ -13,7 +13,8 @@ impl Engine {
     /// The pins whose rule is gone. Those in a deleted directory need no decision, nor do those that have only moved away
     /// from their rule, unless that rule is not known.
     pub(in crate::engine) fn unreleased(&self) -> Result<Vec<UnreleasedFiles>, Fatal> {
-        let (ignoring, mut pinned) = (&self.sightings.ignoring, PinnedEntries::default());
+        let ignoring = &self.sightings.ignoring;
+        let mut pinned = PinnedEntries::default();
         if !self.untracks() {
             return Ok(Vec::new());
         }
@@ -27,8 +28,9 @@ impl Engine {
         for (key, directory) in ignoring.pins.paths() {
             let is_deleted = self.index.resolve(directory)?.is_none();
             for (name, pin) in ignoring.pins.names_in(*key) {
-                let (path, rule, is_directory) =
-                    (directory.join(name), pin.rule(), pin.is_directory);
+                let path = directory.join(name);
+                let rule = pin.rule();
+                let is_directory = pin.is_directory;
                 let has_line = |path| ignoring.here.by(path, is_directory).is_some();
                 let is_only_pinned = ignoring.pinned.here.pins().contains_key(&path)
                     && pin.absent_since_ms.is_none()

@@ -113,8 +113,8 @@ impl Engine {
     /// Queues a record that a change has touched, if the rules ignore it.
     fn queue_touched(&mut self, id: FileId, record: &Record) -> Result<(), Fatal> {
         let Some(key) = self.untracking_key(id)? else { return Ok(()) };
-        let (rules, path) =
-            (self.agreed_ignore_rules()?, self.index.path_of(id)?.unwrap_or_default());
+        let rules = self.agreed_ignore_rules()?;
+        let path = self.index.path_of(id)?.unwrap_or_default();
         let rule = rules.certainly_by(&path, record.body == Body::Directory);
         let untracking = &mut self.sightings.ignoring.untracking;
         // The directory whose move has brought it under the rule goes with its entries.
@@ -135,7 +135,8 @@ impl Engine {
     /// The place of a record in the queue, if the rules ignore it.
     fn untracking_key(&mut self, id: FileId) -> Result<Option<(Reverse<usize>, FileId)>, Fatal> {
         let Some(record) = self.index.record(id)? else { return Ok(None) };
-        let (rules, is_directory) = (self.agreed_ignore_rules()?, record.body == Body::Directory);
+        let rules = self.agreed_ignore_rules()?;
+        let is_directory = record.body == Body::Directory;
         let path =
             self.index.path_of(id)?.filter(|it| rules.certainly_by(it, is_directory).is_some());
         // Only the writer can take those out of the tree.
@@ -153,8 +154,9 @@ impl Engine {
     /// Searches the directories whose rules changed, and drops the records that need not go any more.
     pub(in crate::engine) fn find_files_to_untrack(&mut self) -> Result<(), Fatal> {
         while let Some(top) = self.sightings.ignoring.untracking.unsearched.pop_first() {
-            let (rules, mut found, mut spared) =
-                (self.agreed_ignore_rules()?, Vec::new(), Vec::new());
+            let rules = self.agreed_ignore_rules()?;
+            let mut found = Vec::new();
+            let mut spared = Vec::new();
             let has_changed = self.sightings.ignoring.untracking.changed.remove(&top);
             let changed = self.index.path_of(top)?.filter(|_| has_changed);
             self.each_record_below(top, |path, id, record| {
