@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 /// The crates that a daemon is made of.
-pub const ROOMS: [&str; 18] = [
+pub const ROOMS: [&str; 19] = [
+    "store/support",
     "raft/core",
     "raft",
     "store/types",
