@@ -7,7 +7,8 @@ use std::collections::VecDeque;
 
 use crate::contents::ContentEvent;
 
-/// Most events that wait for space. Each answers a request of the engine, and may hold a content of 32 KiB.
+/// The most events that wait for space. Each answers a request of the engine, and may hold a content of 32 KiB. Further
+/// ones stay in the worker's channel, so that memory is bounded and none is lost.
 const HELD_MAX: usize = 1_024;
 
 /// The events that wait until the disk has space.
@@ -17,7 +18,7 @@ pub(super) struct ContentEvents {
 }
 
 impl ContentEvents {
-    /// Whether [`Self::next`] has events without the worker.
+    /// Whether events wait here. The engine must not sleep then, since no channel would wake it for them.
     pub(super) fn has_rest(&self) -> bool {
         !self.held.is_empty()
     }
@@ -30,14 +31,16 @@ impl ContentEvents {
         self.held.pop_front().or_else(receive)
     }
 
-    /// The next event that needs no space. The others before it wait, in their order.
+    /// The next event that can be handled on a full disk. Those before it may lead to writes, so they are kept in their
+    /// order for [`Self::next`].
     pub(super) fn next_without_space(
         &mut self,
         mut receive: impl FnMut() -> Option<ContentEvent>,
     ) -> Option<ContentEvent> {
         while self.held.len() < HELD_MAX {
             match receive()? {
-                // These keep coming although the engine asks for nothing, and it only notes them in memory.
+                // Progress reports and the ends of other hosts' offers keep coming although the engine asks for
+                // nothing, so they would fill the queue. The engine only notes them in memory.
                 event @ (ContentEvent::Transfers(..) | ContentEvent::Over(_)) => {
                     return Some(event);
                 }

@@ -1,4 +1,4 @@
-//! Cuts deliveries of the log by their inflated size.
+//! Splits the batches of committed entries that the log delivers into parts, by their size without compression.
 //!
 //! The log bounds a delivery by its stored bytes. Compressed entries bring many times that: applied in one go, their
 //! contents would outgrow the memory, and clients would get no answer meanwhile.
@@ -11,7 +11,7 @@ use pickbox_raft_core::log::{Content, Entry, Payload};
 
 use crate::agreed::payload;
 
-/// What an entry takes besides its change, about.
+/// The approximate size of an entry without its change. It makes entries without a change count too.
 const ENTRY_OVERHEAD_BYTES: u64 = 64;
 
 /// The entries of the last delivery that were not handed on yet.
@@ -21,13 +21,14 @@ pub(super) struct Deliveries {
 }
 
 impl Deliveries {
-    /// Whether [`Self::next`] has entries without the log.
+    /// Whether entries wait here. The engine must not sleep then, since no channel would wake it for them.
     pub(super) fn has_rest(&self) -> bool {
         !self.rest.is_empty()
     }
 
     /// The next part of the last delivery, or else the first part of the one that `receive` brings.
     pub(super) fn next(&mut self, receive: impl FnOnce() -> Option<Delivery>) -> Option<Delivery> {
+        // Nothing new is received while entries are left, so that the log's messages stay in order.
         if self.rest.is_empty() {
             match receive()? {
                 Delivery::Entries(entries) => self.rest = entries.into(),
@@ -39,6 +40,7 @@ impl Deliveries {
             bytes += inflated_bytes(entry);
             bytes <= APPLY_BYTES_MAX
         });
+        // An entry that exceeds the limit by itself goes alone, or it would never be applied.
         let count = fitting.count().max(1).min(self.rest.len());
         Some(Delivery::Entries(self.rest.drain(..count).collect()))
     }
@@ -58,6 +60,7 @@ fn with_overhead(len: usize) -> u64 {
     u64::try_from(len).unwrap_or(u64::MAX).saturating_add(ENTRY_OVERHEAD_BYTES)
 }
 
+/// The encoded change of the folder in an entry. Entries about members, leaders or the start of a run have none.
 fn change_of(entry: &Entry) -> &[u8] {
     match &entry.content {
         Content::Proposal(proposal) => match &proposal.payload {

@@ -1,4 +1,5 @@
-//! Shows the state of an engine to a simulation.
+//! Shows the state of an engine to tests and the simulator, which print it to explain a failure. The daemon does not
+//! have this code.
 
 use std::fmt::Write;
 
@@ -8,7 +9,7 @@ use crate::engine::row_changes::in_short;
 use crate::engine::state::Engine;
 use crate::index::Reader;
 
-/// Rows and records that are printed.
+/// The most pending items, rows and records that are printed, of each.
 const DUMPED_MAX: usize = 10_000;
 
 impl Engine {
@@ -18,17 +19,18 @@ impl Engine {
         self.index.reader()
     }
 
-    /// The pending work, then each row and each record in a line.
+    /// The halts and the files that are open for writing, then a line for each pending item, row and record.
     pub fn dump(&mut self) -> String {
         let mut text = format!(
             "{:?} open {:?}",
             self.gates().halts().collect::<Vec<_>>(),
             self.sightings.open_for_writing
         );
+        // Writing to a `String` cannot fail, so the results of `write!` are dropped.
         for (item, why) in self.pending_items(DUMPED_MAX) {
             let _ = write!(text, "\npending {item:?}: {}", why.words());
         }
-        // Writing to a String cannot fail.
+        // A dump explains another failure and must not fail itself, so a table that cannot be read is left out.
         let rows = self.tables().and_then(|tables| Ok(tables.page(None, DUMPED_MAX)?));
         for (id, row) in rows.unwrap_or_default() {
             let _ = write!(text, "\nrow {} {}", id.get(), in_short(&row));

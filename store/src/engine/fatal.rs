@@ -1,4 +1,10 @@
 //! Errors that end the node.
+//!
+//! Trouble with a single file is not among them: that file waits, and the rest goes on. These errors mean that the node
+//! can no longer record what it does, or no longer knows that the folder is the one that its rows describe. Going on
+//! could send an empty or old directory to all hosts as deletions and edits.
+//!
+//! The *mark* is an extended attribute on the top of the folder, by which a start recognises it.
 
 use std::fmt;
 use std::io::ErrorKind;
@@ -15,7 +21,8 @@ pub enum Fatal {
     Index(IndexError),
     /// The folder or the state directory failed, and the engine cannot go on without it.
     Folder(FolderError),
-    /// The journal of placed could not be written.
+    /// The journal of the rows could not be written. Without it, a restart could not tell the daemon's writes from
+    /// edits.
     Journal(std::io::Error),
     /// A value could not be encoded.
     Encode,
@@ -25,7 +32,8 @@ pub enum Fatal {
     FolderMismatch(FolderMismatch),
     /// The mark of the folder cannot be read, so it is unknown which folder this is; nothing was changed.
     MarkUnreadable(Errno),
-    /// The folder's file system was rolled back during this run.
+    /// The folder's file system was rolled back during this run. Its old versions would look like edits. The next start
+    /// recognises them as old, and replaces them.
     FolderWentBack,
 }
 
@@ -34,9 +42,9 @@ pub enum Fatal {
 pub enum FolderMismatch {
     /// Another directory, or one that has lost its mark: an empty mount point, most often.
     Unmarked,
-    /// It bears this node's mark and is another directory: a copy, or restored.
+    /// The directory has this node's mark but is another one: a copy, or restored from a backup. Its files may be old.
     Copied,
-    /// It bears the mark of another node, as that one wrote it.
+    /// The directory has the mark of another node. This is the text of that mark.
     Foreign(String),
 }
 
@@ -47,6 +55,7 @@ impl fmt::Display for FolderMismatch {
             Self::Copied => {
                 f.write_str("it is a copy of the directory that this host used last time")
             }
+            // The mark comes from the disk, so it is escaped before it reaches a terminal.
             Self::Foreign(mark) => {
                 write!(f, "it is marked as belonging to another node: {}", mark.escape_debug())
             }

@@ -1,4 +1,5 @@
-//! Which halt of the whole node stops which activity. Every decision whether the node may work is a look-up here.
+//! Which halt of the whole node stops which activity. Every decision whether the node may work is a look-up here, so
+//! the work, the refusals and the reports cannot disagree. An `x` means "stopped"; `Halt::stops` gives the reasons.
 //!
 //! | halt             | propose | weigh | place | commit | write | read | barrier | flush | scrub | vouch |
 //! |------------------|---------|-------|-------|--------|-------|------|---------|-------|-------|-------|
@@ -29,7 +30,8 @@ pub(super) enum Halt {
     ExistingFiles,
     /// The disk is full.
     NoSpace,
-    /// The same on the writer of a service, which still sends its changes.
+    /// The disk is full, but this node is the writer of a service. It goes on sending with space that it reserved
+    /// beforehand, or it would lose its lock with changes unsent.
     OnReserve,
     /// The log has an entry that only a later version understands.
     OldVersion,
@@ -49,7 +51,7 @@ pub(super) enum Halt {
     AdoptionScan,
     /// The first scan is not complete. A file that seems deleted may turn up elsewhere.
     Scanning,
-    /// A new node waits to learn how private the folder is on an older one.
+    /// A new node waits to learn the permissions of the folder itself from an older member. The log does not have them.
     FolderMode,
     /// No leader is known.
     NoLeader,
@@ -64,19 +66,21 @@ pub(super) enum Activity {
     Weigh,
     /// Write changes of the log to the folder.
     Place,
-    /// Learn that a proposal is committed.
+    /// Learn that a proposal is committed. Reports use this to name the halt as the reason why a change waits.
     Commit,
     /// Accept a client's write.
     Write,
     /// Accept a read that needs a majority.
     Read,
-    /// Let a `wait` wait. If this is stopped, it fails at once.
+    /// Let a client wait until the folder shows an entry (`pickbox wait`). If this is stopped, the client gets an error
+    /// at once instead of a timeout.
     Barrier,
-    /// The same for a `flush`, and take cuts.
+    /// Let a client wait until the local changes are in the log (`pickbox flush`), and take the cuts of services. If
+    /// this is stopped, a flush fails at once.
     Flush,
-    /// Begin a scrub or `fsck`.
+    /// Begin a scrub or `fsck`, which check the folder's files against the log.
     Scrub,
-    /// Say that the folder shows an entry.
+    /// Tell clients and other nodes that the folder has all changes up to an entry.
     Vouch,
 }
 
@@ -101,26 +105,44 @@ impl Halt {
     ];
 
     /// The activities that this halt stops.
+    ///
+    /// Whatever stops `Propose` also stops `Weigh`: a deletion that has passed that check is sent without another one.
+    /// `Scrub` is stopped wherever the rows, the log or the disk are not fit to tell corruption from a change, or to
+    /// repair it.
     fn stops(self) -> &'static [Activity] {
         use Activity::{Barrier, Commit, Flush, Place, Propose, Read, Scrub, Vouch, Weigh, Write};
         match self {
+            // The directory is not the folder that the log describes, so nothing may go from one to the other. Only a
+            // person ends this, so waiting clients fail at once. Clients' reads and writes go through the log instead.
             Self::FolderGone | Self::ExistingFiles => {
                 &[Propose, Weigh, Place, Barrier, Flush, Scrub, Vouch]
             }
+            // The node applies no more entries, so every request that needs one would wait without end. What it says
+            // about the entries that it has placed is still true.
             Self::NoSpace | Self::OldVersion => {
                 &[Propose, Weigh, Place, Commit, Write, Read, Barrier, Flush, Scrub]
             }
+            // The reserve is only for sending the service's changes. Nothing is placed, so a `wait` could not succeed.
             Self::OnReserve => &[Place, Write, Barrier, Scrub],
+            // Acting on a wrong agreed tree could damage this folder, or spread the error to the others.
             Self::Outvoted => &[Propose, Weigh, Place, Write, Barrier, Flush, Scrub, Vouch],
-            // A script that waits goes on when the pause ends.
+            // Nothing goes from the folder into the log or back. `wait` and `flush` are not refused, so that a script
+            // that waits goes on when the pause ends.
             Self::Paused => &[Propose, Weigh, Place, Write, Scrub],
+            // The node gets no further entries. Those that it has are valid, and may still be placed.
             Self::StateRefused => &[Commit, Scrub],
+            // It is not known yet which differences are edits: an old or damaged file could be sent, or an edit
+            // replaced. These halts end by themselves, so clients wait instead of being refused.
             Self::Replaying | Self::ComparingFiles | Self::Recovering => {
                 &[Propose, Weigh, Place, Scrub, Vouch]
             }
+            // Placing would fetch files that the folder already has, and that the scan has yet to find.
             Self::AdoptionScan => &[Weigh, Place, Scrub, Vouch],
+            // Single changes can go both ways already. Only judgements about the whole folder need the end of the scan.
             Self::Scanning => &[Weigh, Scrub],
+            // Files that only the folder's own mode protects would be open to every user of this host.
             Self::FolderMode => &[Place],
+            // An election usually ends this soon, so nothing is refused here, and changes queue up meanwhile.
             Self::NoLeader => &[Commit],
         }
     }
@@ -167,7 +189,7 @@ impl Halt {
         }
     }
 
-    /// The kind of its alarm in STATUS, if it raises one.
+    /// The kind of this halt's alarm in `pickbox status`, if it raises one here.
     pub(super) fn alarm(self) -> Option<ProblemKind> {
         match self {
             Self::FolderGone => Some(ProblemKind::FolderMissing),
@@ -179,7 +201,9 @@ impl Halt {
         }
     }
 
-    /// Whether STATUS counts it as one blocked change, so that `pending` is not 0.
+    /// Whether `pickbox status` counts this halt as one blocked change. Otherwise a node that cannot follow the log
+    /// could report 0 pending changes, and pass for up to date. [`Self::ExistingFiles`] needs no such count, since the
+    /// differing files are pending themselves.
     pub(super) fn counts_as_blocked(self) -> bool {
         matches!(
             self,

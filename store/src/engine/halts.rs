@@ -1,6 +1,7 @@
-//! Which halts hold on this node, and their lines in STATUS. [`crate::engine::gates`] says what each one stops.
+//! Finds out which *halts* hold on this node, and words them for clients. A halt is a state that stops whole
+//! activities, such as a full disk. [`crate::engine::gates`] says what each one means and stops.
 //!
-//! Each fact stays with the part that owns it, so the gates are never out of date.
+//! No halt is stored. Each is computed from the facts of the part that owns them, so none can be out of date.
 
 use pickbox_types::requests::Answer;
 
@@ -11,11 +12,15 @@ use crate::engine::state::Engine;
 impl Engine {
     /// The halts that hold now.
     pub(super) fn gates(&self) -> Gates {
+        // A node that joins with files in its folder, and without `--merge` or `--discard-local`, first compares them
+        // with the log (`ComparingFiles`). As soon as one differs, an operator has to decide (`ExistingFiles`).
         let is_asking = self.awaits_adoption_decision();
         let has_existing_files = self.pending.awaiting_operator_count() > 0;
         Gates::new(|halt| match halt {
             Halt::FolderGone => self.disk.standing == Standing::Gone,
             Halt::ExistingFiles => is_asking && has_existing_files,
+            // A full disk *stalls* a node, which then only answers requests. The writer of a service does not stall: it
+            // goes on sending with reserved space, or it would lose its lock with changes unsent.
             Halt::NoSpace => self.is_stalled(),
             Halt::OnReserve => self.waits_for_space() && !self.is_stalled(),
             Halt::OldVersion => self.cluster.unsupported.is_some(),
@@ -25,6 +30,8 @@ impl Engine {
             Halt::Replaying => !self.is_live(),
             Halt::ComparingFiles => is_asking && !has_existing_files,
             Halt::Recovering => self.is_recovering(),
+            // A folder that is new to this node is *adopted*: its files are matched with the log. Nothing is placed
+            // before the scan has found them, or equal files would be fetched needlessly.
             Halt::AdoptionScan => self.lifecycle.adoption.is_some() && !self.has_scanned(),
             Halt::Scanning => !self.has_scanned(),
             Halt::FolderMode => self.awaits_folder_mode(),
@@ -40,12 +47,13 @@ impl Engine {
     /// The answer to a request that a halt stops; `None` if none does.
     pub(super) fn halted_answer(&self, activity: Activity) -> Option<Answer> {
         Some(match self.gates().check(activity).err()? {
+            // A full disk has its own error code, since clients decide by codes and not by messages.
             Halt::NoSpace | Halt::OnReserve => Answer::NoSpace,
             halt => Answer::Blocked(self.halt_line(halt)),
         })
     }
 
-    /// The line of STATUS about a halt, with the details that its part knows.
+    /// The line of `pickbox status` about a halt: the details that its part knows, or else its general cause.
     pub(super) fn halt_line(&self, halt: Halt) -> String {
         let details = match halt {
             Halt::FolderGone => self.root_trouble(),

@@ -1,4 +1,7 @@
-//! What must hold after every pass. The engine's tests and the simulated folder check it.
+//! What must hold after every pass. The engine's tests and the simulated folder check it; the daemon does not.
+//!
+//! The checks look for work that would be stuck or invisible: a difference between disk and log with nothing pending, a
+//! wait that nothing will end, or reports (`status`, `why`, `flush`) that disagree about it.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +33,8 @@ const CHECKED_MAX: usize = 64;
 #[derive(Debug, Default)]
 pub struct InvariantCheck {
     inputs: Option<Inputs>,
-    /// The items and lines of `status` that `why` has confirmed.
+    /// The items and lines of `status` that `why` has confirmed. Asking `why` again is skipped while a line stays the
+    /// same.
     confirmed: Vec<(PendingItem, String)>,
     /// Whether the next step of a row needs a tick.
     needs_tick: bool,
@@ -40,7 +44,7 @@ pub struct InvariantCheck {
     reasons: Vec<&'static str>,
 }
 
-/// What the reports depend on.
+/// What the reports depend on. While none of it changes, they need not be checked again.
 #[derive(Debug, PartialEq)]
 struct Inputs {
     rows: Vec<(LocalId, Option<Wait>)>,
@@ -55,10 +59,14 @@ struct Inputs {
 impl Inputs {
     /// The names of the reasons that `former` did not have.
     fn reasons_since(&self, former: Option<&Self>) -> Vec<&'static str> {
-        let rows = self.rows.iter().filter(|row| former.is_none_or(|it| !it.rows.contains(row)));
-        let files =
-            self.files.iter().filter(|file| former.is_none_or(|it| !it.files.contains(file)));
-        let is_new = |halt: &Halt| former.is_none_or(|it| it.gates.halts().all(|it| it != *halt));
+        let rows =
+            self.rows.iter().filter(|row| former.is_none_or(|former| !former.rows.contains(row)));
+        let files = self
+            .files
+            .iter()
+            .filter(|file| former.is_none_or(|former| !former.files.contains(file)));
+        let is_new =
+            |halt: &Halt| former.is_none_or(|former| former.gates.halts().all(|old| old != *halt));
         rows.filter_map(|(_, wait)| wait.map(reason_names::of_row))
             .chain(files.map(|(_, why)| reason_names::of_file(why.as_ref())))
             .chain(self.gates.halts().filter(is_new).map(reason_names::of_halt))
@@ -72,6 +80,8 @@ impl InvariantCheck {
         std::mem::take(&mut self.reasons)
     }
 
+    /// Checks the engine after a pass.
+    ///
     /// # Errors
     /// The invariant that is broken.
     pub fn after_turn(&mut self, engine: &Engine) -> Result<(), String> {
@@ -98,20 +108,25 @@ impl InvariantCheck {
             self.standstill = Standstill::default();
             engine.pending.check()?;
             let broken = self.broken_report(engine).map_err(|error| error.to_string())?;
-            broken.or_else(|| engine.broken_flight()).map_or(Ok(()), Err)?;
+            if let Some(broken) = broken.or_else(|| engine.broken_flight()) {
+                return Err(broken);
+            }
         }
+        // An idle engine makes no ticks unless some part has a deadline.
         if self.needs_tick && engine.deadline().is_none() {
             return Err("nothing will wake the engine for the next step of a row".to_owned());
         }
         self.standstill.check(engine)
     }
 
+    /// Describes the first pending item about which the reports are wrong, if there is one.
     fn broken_report(&mut self, engine: &Engine) -> Result<Option<String>, Fatal> {
         let status = engine.waiting(usize::MAX)?;
         let confirmed = std::mem::take(&mut self.confirmed);
         self.needs_tick = false;
         for (item, why) in engine.pending_items(CHECKED_MAX) {
             let line = (item, engine.pending_line(item, &why)?);
+            // `status` shows holds and refused changes elsewhere than in its list of waiting files.
             let has_own_place =
                 matches!(why.code, Reason::Held(_) | Reason::HeldOverwrite(_) | Reason::Refused(_));
             let broken = if !has_own_place && !status.contains(&line.1) {
@@ -146,18 +161,26 @@ impl Engine {
         forgotten.map_or(Ok(ignored), Err)
     }
 
+    /// Describes the first row that needs work while none is pending. Paths that are exempt as ignored are added to
+    /// `ignored`.
     fn row_with_forgotten_work(&self, ignored: &mut Vec<RelPath>) -> Result<Option<String>, Fatal> {
+        // Until the first scan has ended, rows may be left to it without being pending.
         if !self.has_scanned() {
             return Ok(None);
         }
         for (id, _) in self.tables()?.page(None, CHECKED_MAX)? {
             let Some(row) = self.row(id)? else { continue };
-            if let Some(lost) = self.abandoned_by(&row)?.filter(|_| row.seen.is_some()) {
+            // If a directory above has left its place and is not marked as missing, nothing will decide about this row.
+            if let Some(lost) = self.abandoned_by(&row)?
+                && row.seen.is_some()
+            {
                 return Ok(Some(format!("{id:?} is on the disk, but {lost:?} above it is gone")));
             }
             let Some(decision) = self.forgotten_work(id, &row)? else { continue };
             match self.exemption_of(id, &row)? {
                 Some(Exemption::Ignored(path)) => ignored.push(path),
+                // It is not known yet whether the row is ignored: the rules for its path are still being fetched or
+                // renewed.
                 Some(Exemption::RulesPending) => {}
                 None => {
                     let path = self.shown_path(id)?;
@@ -170,7 +193,8 @@ impl Engine {
         Ok(None)
     }
 
-    /// The rows in flight are those of the proposal in flight.
+    /// Checks that the rows that are marked as in flight are exactly those of the proposal in flight, or of the one
+    /// that the former run left undecided. Any other row would wait for an outcome that never comes.
     fn broken_flight(&self) -> Option<String> {
         let flights = self.outbound.in_flight.iter().flat_map(|in_flight| &in_flight.flights);
         let rows = flights.filter_map(|flight| match flight {
@@ -197,33 +221,38 @@ impl Engine {
     fn broken_row(&self, id: LocalId, why: &Explanation) -> Result<Option<&'static str>, Fatal> {
         let needs_person = matches!(why.next, NextStep::Action(_));
         let awaits_content = self.pending.reason(id) == Some(Wait::Queued(Some(Blocker::Content)));
-        Ok(
-            if id != LocalId::ROOT
-                && !self.pending.is_in_flight(id)
-                && self.tables()?.shared(id)?.is_none()
-            {
-                Some("it has no row")
-            } else if let Some(row) = self.tables()?.shared(id)?.filter(|_| id != LocalId::ROOT)
-                && self.rows().is_within(row.parent, id)?
-            {
-                Some("it is below itself")
-            } else if self.pending.is_unsettled(id)
-                && !needs_person
-                && self.flush_rule(id) == FlushRule::Passes
-            {
-                Some("a flush passes it, and no person is asked to act")
-            } else if awaits_content && !self.pending.is_offered(id) {
-                Some("it waits for a transfer that does not exist")
-            } else {
-                None
-            },
-        )
+        // The top of the folder has no row, and a row may be deleted while its change is in flight.
+        let needs_row = id != LocalId::ROOT && !self.pending.is_in_flight(id);
+        if needs_row && self.tables()?.shared(id)?.is_none() {
+            return Ok(Some("it has no row"));
+        }
+        if let Some(row) = self.tables()?.shared(id)?
+            && id != LocalId::ROOT
+            && self.rows().is_within(row.parent, id)?
+        {
+            return Ok(Some("it is below itself"));
+        }
+        // A flush promises that the log has all local changes. It may leave one out only if that needs a person, such
+        // as a held deletion, which its answer then names.
+        if self.pending.is_unsettled(id)
+            && !needs_person
+            && self.flush_rule(id) == FlushRule::Passes
+        {
+            return Ok(Some("a flush passes it, and no person is asked to act"));
+        }
+        if awaits_content && !self.pending.is_offered(id) {
+            return Ok(Some("it waits for a transfer that does not exist"));
+        }
+        Ok(None)
     }
 
-    /// Whether the next step of a row is up to the engine, and no event is on its way.
+    /// Whether only a tick can bring the next step of a row: it is promised within some time, and no event is on its
+    /// way.
     fn needs_tick(&self, id: LocalId, why: &Explanation) -> bool {
         let awaits_event = match self.pending.reason(id) {
+            // The log or the content worker will send an event.
             Some(Wait::InFlight | Wait::Offered | Wait::Queued(Some(Blocker::Content))) => true,
+            // The outbox goes on when the proposal in flight has its outcome, or when the halt ends.
             Some(Wait::Queued(_)) => {
                 self.outbound.in_flight.is_some() || !self.may(Activity::Propose)
             }
@@ -236,14 +265,16 @@ impl Engine {
     fn forgotten_work(&self, id: LocalId, row: &Placed) -> Result<Option<String>, Fatal> {
         let is_unplaced =
             row.base.as_ref().is_some_and(|base| self.inbound.unplaced.since_of(base.id).is_some());
+        // Only pending work takes a file out of quarantine, so none of the exemptions below applies to it.
         if row.parent == LocalId::QUARANTINE && !is_unplaced && self.pending.reason(id).is_none() {
             return Ok(Some("to leave quarantine".to_owned()));
         }
-        // Rows in a directory with a new identity are compared by the next draft.
+        // Two kinds of rows are compared later without being pending: those in a directory that stands for another one
+        // of the log now, before the next proposal, and those of a service, by its next cut.
         let is_exempt = !self.sightings.renamed.is_empty()
-            || self.path_of_row(id)?.is_some_and(|it| self.cuts.may_find_changes(&it));
-        // The first scan may have failed to reach it, and the status says so.
-        // What is below a directory in quarantine is listed when that returns.
+            || self.path_of_row(id)?.is_some_and(|path| self.cuts.may_find_changes(&path));
+        // The first scan may have failed to reach the row, and `status` then lists a path as left out. A row without a
+        // path is below a directory in quarantine, which is listed when it returns.
         let is_unreached = !self.sightings.left_out.is_empty() || self.path_of_row(id)?.is_none();
         if is_exempt || is_unreached || is_unplaced || self.pending.reason(id).is_some() {
             return Ok(None);
@@ -254,6 +285,7 @@ impl Engine {
         };
         let agreed = row.base.as_ref().map_or(Ok(None), |base| self.agreed(base.id))?;
         Ok(match reconcile(agreed.as_ref(), row.base.as_ref(), actual.as_ref()) {
+            // `Forget` means that the file is gone on both sides, so there is nothing to send or place.
             Decision::Nothing | Decision::Forget => None,
             decision => Some(format!("{decision:?}")),
         })

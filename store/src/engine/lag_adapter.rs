@@ -1,4 +1,6 @@
-//! Connects the measurements of [`lag`](super::lag) with the engine.
+//! Connects [`lag`](super::lag) with the engine. That part measures how far the data of each service is behind, which
+//! is what a failover would lose. It does not know the engine, so this file tells it of changes and answers what it
+//! reads.
 
 use pickbox_types::cuts::CutStatus;
 use pickbox_types::name::RelPath;
@@ -20,7 +22,8 @@ impl Engine {
         Moment { index: self.index.position().index.get(), ms: self.clock.now_ms }
     }
 
-    /// Nothing that the view answers depends on the measurements, so it does not miss them meanwhile.
+    /// Takes the measurements out of the engine, so that they can borrow the engine as their view. Nothing that the view
+    /// answers depends on them, so they are not missed meanwhile.
     fn with_lags<T>(&mut self, work: impl FnOnce(&mut Lags, &Self) -> T) -> T {
         let mut lags = std::mem::take(&mut self.lags);
         let result = work(&mut lags, self);
@@ -33,20 +36,23 @@ impl Engine {
         let mut services = Vec::new();
         for (directory, writer) in self.index.rules().writers() {
             let record = self.index.services().at(&directory);
+            // A rule `writer` alone, with neither a lock nor a record of a service, is no service.
             if writer.lock.is_some() || record.is_some() {
-                let turn = record.and_then(|it| it.turns.last());
-                let began_ms = || turn.map_or_else(|| self.wall_now_ms(), |it| it.began_ms);
+                let turn = record.and_then(|record| record.turns.last());
+                let began_ms = || turn.map_or_else(|| self.wall_now_ms(), |turn| turn.began_ms);
                 let own_since_ms = own.contains(&directory).then(began_ms);
                 services.push(Service { directory, own_since_ms });
             }
         }
         if self.lags.follow(services, self.lag_moment()) {
+            // Only a writer measures unsent changes, so other hosts do not pay for a list of the changed rows.
             self.pending.list_changes(!self.lags.own().is_empty());
             self.tell_watcher_services();
         }
     }
 
-    /// Tells the watcher which services this node writes.
+    /// Tells the watcher which services this node writes. It follows their open files, and where cuts are on it only
+    /// marks paths instead of reading files.
     pub(super) fn tell_watcher_services(&mut self) {
         let own = self.lags.own().iter().map(|(directory, began_ms)| OwnService {
             directory: directory.clone(),
@@ -56,14 +62,15 @@ impl Engine {
         self.out.push_back(Outgoing::Watch(WatchRequest::Services(own.collect())));
     }
 
-    /// Notes the changes of the entry that is being applied, before they are queued for placing.
+    /// Notes the changes of the entry that is being applied. This comes before they are queued for placing, while it
+    /// can still be seen whether the former version of each file was placed.
     pub(super) fn note_service_changes(&mut self, touched: &[Touched]) {
         if self.lags.has_services() {
             self.with_lags(|lags, view| lags.note_changes(touched, view));
         }
     }
 
-    /// The watcher had kept back the change that it has just reported.
+    /// Backdates a change that the watcher has kept back for so long, for example because its file was open.
     pub(super) fn change_was_delayed(&mut self, path: &RelPath, by_ms: u64) -> Result<(), Fatal> {
         let Some(id) = self.resolve_local(path)? else { return Ok(()) };
         self.with_lags(|lags, view| lags.change_was_delayed(id, by_ms, view))
@@ -76,6 +83,7 @@ impl Engine {
         }
         for id in self.pending.take_changed() {
             if self.with_lags(|lags, view| lags.review_unsent(id, view))? {
+                // The row can cease to be unsent without a further change of its pending work.
                 self.pending.list_again(id);
             }
         }
@@ -97,10 +105,12 @@ impl LagView for Engine {
     fn carrier_of(&self, id: LocalId) -> Result<Option<Carrier>, Fatal> {
         let snapshots = &self.contents.snapshots;
         let is_unsent = match self.pending.reason(id) {
-            // Under `open=skip`, the look at an open lock file never ends.
+            // Under `open=skip`, the look at an open lock file never ends. An empty file has no data to lose, and must
+            // not count as a lag that grows for ever.
             Some(Wait::Look { .. }) => self.seen_stat(id)?.is_none_or(|stat| stat.size > 0),
             _ => self.pending.is_unsettled(id) || snapshots.has_ended(id),
         };
+        // A snapshot is a copy of a file that keeps changing, which is offered in its place.
         Ok(is_unsent.then(|| match self.pending.offer(id) {
             _ if snapshots.has_ended(id) => Carrier::EndedSnapshot,
             Some(offer) if snapshots.is_on_offer(id) => Carrier::Snapshot(offer.ticket),
@@ -127,7 +137,9 @@ impl LagView for Engine {
 
     fn visit_lacking(&self, visit: &mut dyn FnMut(FileId, &[RelPath], u64)) -> Result<(), Fatal> {
         for (since, id) in self.inbound.unplaced.all().chain(self.inbound.outdated.all()) {
-            let made = self.index.record(id)?.map_or(self.index.position().index, |it| it.made());
+            // A deleted file has no record, so the newest entry stands in for that of its deletion.
+            let made =
+                self.index.record(id)?.map_or(self.index.position().index, |record| record.made());
             visit(id, &self.paths_of_item(PendingItem::File(id))?, since.max(made).get());
         }
         Ok(())
@@ -146,8 +158,10 @@ impl LagView for Engine {
     }
 
     fn report_of_writer(&self, directory: &RelPath) -> Option<&ServiceProgress> {
+        // An old report may be from a host that is down, or is no longer the writer.
         let since_ms = self.clock.now_ms.saturating_sub(REPORT_VALID_MS);
-        let mut all = self.cluster.peer_statuses.heard_since(since_ms).flat_map(|it| &it.services);
-        all.find(|it| it.writer.is_some() && it.directory == *directory)
+        let mut all =
+            self.cluster.peer_statuses.heard_since(since_ms).flat_map(|status| &status.services);
+        all.find(|report| report.writer.is_some() && report.directory == *directory)
     }
 }

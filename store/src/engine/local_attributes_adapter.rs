@@ -1,4 +1,8 @@
 //! Connects the search of [`local_attributes`](super::local_attributes) with the engine, and reports what it finds.
+//!
+//! Extended attributes outside `user.*` are not replicated, so a service loses them when it moves to another host. Its
+//! writer searches for them, and sends the *finding* (their names and one path) to the log, where it outlives this
+//! host. The rule `attributes=drop` accepts the loss for a path.
 
 use crossbeam_channel::{Receiver, TryRecvError};
 use pickbox_fs::{Dir, Found, UserAttributes};
@@ -16,7 +20,7 @@ use crate::engine::state::Engine;
 
 /// The pause after a report, which limits the entries that a busy service causes.
 const REPORT_PAUSE_MS: u64 = 1_000;
-/// The pause after one that the log has refused.
+/// The pause after a report that the log has refused, since it would most likely refuse the next one too.
 const REFUSED_PAUSE_MS: u64 = 60_000;
 
 /// A report on its way to the log.
@@ -51,11 +55,12 @@ impl Engine {
         let own: Vec<_> = self.lags.own().iter().map(|(directory, _)| directory.clone()).collect();
         let is_live = self.is_live();
         let rules = self.index.rules();
-        // The turns that a start replays were searched by the run that had them.
+        // The finding of a service that has moved away stays while the service exists, as a record of what was dropped.
+        // Not so for the turns that a start replays: those were searched by the run that had them.
         let stays =
-            |directory: &RelPath| is_live && rules.writers().any(|(it, _)| it == *directory);
+            |directory: &RelPath| is_live && rules.writers().any(|(path, _)| path == *directory);
         self.service_attributes.search.follow(&own, stays);
-        let of_key = rules.all().iter().filter(|it| it.assignment.key() == RuleKey::Attributes);
+        let of_key = rules.all().iter().filter(|rule| rule.assignment.key() == RuleKey::Attributes);
         let of_key: Vec<_> = of_key.cloned().collect();
         if of_key != self.service_attributes.rules {
             self.service_attributes.rules = of_key;
@@ -68,7 +73,8 @@ impl Engine {
         policy.attributes == UnreplicatedAttributes::Drop
     }
 
-    /// The attributes of an entry were read.
+    /// Passes on the unreplicated attributes that the engine has read of an entry. It does so even if there are none,
+    /// since the entry may have had some.
     pub(super) fn note_service_attributes(
         &mut self,
         dir: &Dir,
@@ -84,7 +90,8 @@ impl Engine {
         }
     }
 
-    /// A symlink was examined. It has no attributes that the log could have, so nothing else reads them.
+    /// Reads the attributes of a symlink that was examined. It has none that the log could have, so nothing else reads
+    /// them.
     pub(super) fn note_symlink_attributes(&mut self, dir: &Dir, name: &Name, stat: &Stat) {
         if self.service_attributes.search.is_searching()
             && let Ok((found, _)) = dir.user_attributes(name, stat)
@@ -101,7 +108,8 @@ impl Engine {
         }
         for touch in touched {
             touch.path.iter().chain(&touch.from).for_each(|path| search.changed(path));
-            // A cut has read all that it renames.
+            // A rename is no reason for the engine to read attributes, least of all below a directory, so the new path
+            // is walked. Only a cut has read all that it renames.
             if let (Some(_), Some(path)) = (&touch.from, &touch.path)
                 && !self.cuts.covers(path)
             {
@@ -122,6 +130,7 @@ impl Engine {
         self.service_attributes.search = search;
         result?;
         self.take_attribute_answer();
+        // One report at a time, with a pause between them, so that a busy service does not flood the log.
         if self.service_attributes.sent.is_none()
             && self.service_attributes.report_ms <= now_ms
             && let Some((directory, finding)) = self.attribute_news()
@@ -140,14 +149,17 @@ impl Engine {
         let now_ms = self.clock.now_ms;
         let report = (sent.is_some() || self.attribute_news().is_some()).then_some(*report_ms);
         let due_ms = search.deadline(now_ms).into_iter().chain(report).min()?;
+        // Work that is due waits for the next tick, so that a walk does not keep the engine spinning.
         self.may_search_attributes().then_some(due_ms.max(now_ms + TICK_MS))
     }
 
-    /// The walk needs the rows of the first scan, and must not lengthen a pause.
+    /// Whether the search may go on. The walk needs the rows of the first scan, and must not lengthen the pause of a
+    /// service for a cut.
     fn may_search_attributes(&self) -> bool {
         self.is_live() && self.has_scanned() && !self.cuts.is_pausing()
     }
 
+    /// Takes the answer to the last report. One that was not committed stays news, and is sent again after the pause.
     fn take_attribute_answer(&mut self) {
         let state = &mut self.service_attributes;
         let Some(sent) = state.sent.take() else { return };
@@ -170,20 +182,23 @@ impl Engine {
     fn attribute_news(&self) -> Option<(RelPath, Option<AttributeFinding>)> {
         let logged = |directory: &RelPath| {
             let details = self.index.services().details().get(directory)?;
-            details.attributes.present.as_ref().map(|it| &it.finding)
+            details.attributes.present.as_ref().map(|present| &present.finding)
         };
         let mut news = self.service_attributes.search.news(logged);
-        let (directory, finding) = news.find(|(it, _)| self.logs_attributes_of(it))?;
+        let (directory, finding) =
+            news.find(|(directory, _)| self.logs_attributes_of(directory))?;
         Some((directory.clone(), finding))
     }
 
+    /// Whether the finding of a service belongs in the log, where it is a problem. It does not if the service is
+    /// removed, accepts the loss by a rule, or keeps the behaviour of a former version.
     fn logs_attributes_of(&self, directory: &RelPath) -> bool {
         self.index.rules().reports_attributes(directory, self.index.level())
             && self
                 .index
                 .services()
                 .at(directory)
-                .is_some_and(|it| it.order != ServiceOrder::Removed)
+                .is_some_and(|service| service.order != ServiceOrder::Removed)
     }
 
     /// The findings that are no problems, because their services keep the behaviour of a former version.
@@ -219,14 +234,17 @@ impl AttributeView for Engine {
     fn look_at(&mut self, path: &RelPath) -> Result<Look, Fatal> {
         let (found, stat): (UserAttributes, _) = match self.disk.folder.attributes_at(path).into() {
             Found::Present(both) => both,
+            // A path is gone only when the log agrees. Until then it may have been renamed, and the finding would
+            // flicker.
             Found::Absent if self.index.resolve(path)?.is_none() => {
                 return Ok(Look::Known(Vec::new()));
             }
             Found::Absent | Found::Unknown(_) => return Ok(Look::Unknown),
         };
-        // An ACL takes room from the attributes of users.
+        // An ACL takes room in the log from the `user.*` attributes, and those that do not fit are not replicated either.
         let found = if found.kept.xattrs.is_empty() { found } else { self.with_lists(found) };
         let mut names = found.unreplicated();
+        // A rule accepts the loss, or the file is ignored and does not move at all.
         if !names.is_empty()
             && (self.may_drop_attributes(path, stat.kind)
                 || self.ignored_here(path, stat.kind == Kind::Directory)?.is_some())

@@ -1,4 +1,8 @@
 //! Connects [`lost_turns`](super::lost_turns) with the engine.
+//!
+//! A turn is *lost* if another host takes over a service before the log has this host's last changes. This host then
+//! *records* the service's directory as it left it, for `pickbox export --lost`. Afterwards its changed files are *set
+//! aside* and replaced by the cluster's, which raises a problem until the admin decides.
 
 use pickbox_fs::{FolderError, Found};
 use pickbox_support::terminal::shell_word;
@@ -17,16 +21,20 @@ use super::state::Engine;
 impl EntryView for Engine {
     fn facts(&mut self, path: &RelPath, stat: &Stat) -> Result<Option<EntryFacts>, Fatal> {
         let row = self.rows().at_path(path)?.map(|(_, row)| row);
-        let seen = row.as_ref().and_then(|it| it.seen.as_ref());
-        if let Some(seen) = seen.filter(|it| is_unchanged(it, stat)) {
-            let base = row.as_ref().and_then(|it| it.base.as_ref());
+        let seen = row.as_ref().and_then(|row| row.seen.as_ref());
+        if let Some(seen) = seen.filter(|seen| is_unchanged(seen, stat)) {
+            let base = row.as_ref().and_then(|row| row.base.as_ref());
+            // The cluster has the content only if it is the row's base. A superseded base merely copies the disk, and
+            // may never have been in the log.
             let logged = seen.body.clone().filter(|body| {
                 base.is_some_and(|base| base.view.body == *body && !base.is_superseded())
             });
-            // The version of a database includes the commits in the files beside it.
-            let logged = logged.filter(|_| !self.has_side_files(path));
+            // The version of a database includes the commits in the files beside it, so it is not this file's content.
+            let logged = if logged.is_some() && self.has_side_files(path) { None } else { logged };
             return Ok(Some(EntryFacts { attributes: seen.attributes(), logged }));
         }
+        // The row is missing or out of date, so the attributes come from the disk. A symlink has none that are
+        // replicated.
         let mut attached = None;
         if stat.kind != Kind::Symlink {
             let Ok((found, _)) = self.disk.folder.attributes_at(path) else { return Ok(None) };
@@ -38,6 +46,7 @@ impl EntryView for Engine {
 }
 
 impl Engine {
+    /// Whether a file may have SQLite's journal or write-ahead log beside it. In doubt it has, so that it is kept.
     fn has_side_files(&self, path: &RelPath) -> bool {
         path.split().is_some_and(|(above, name)| {
             Found::from(self.disk.folder.dir(&above))
@@ -54,13 +63,18 @@ impl Engine {
             return Ok(());
         }
         for (directory, token) in lost {
-            let opened = self.disk.state.child(DISCARDED).and_then(|it| TurnShelf::create(&it));
-            let outcome = match opened.and_then(|it| Ok((it, self.disk.folder.reopen()?))) {
+            let opened = self
+                .disk
+                .state
+                .child(DISCARDED)
+                .and_then(|discarded| TurnShelf::create(&discarded));
+            let outcome = match opened.and_then(|shelf| Ok((shelf, self.disk.folder.reopen()?))) {
                 Ok((records, folder)) => {
-                    records.record(&folder, (&directory, token), self.wall_now_ms(), self)?
+                    records.record(&folder, &directory, token, self.wall_now_ms(), self)?
                 }
                 Err(error) => Err(error.into()),
             };
+            // A failure costs only the record. The changed files are still set aside one by one.
             match outcome {
                 Ok(()) => log::info!("event=turn_recorded directory=\"{directory}\" turn={token}"),
                 Err(error) => {
@@ -78,11 +92,11 @@ impl Engine {
 
     fn turn_shelf(&self) -> Result<Option<TurnShelf>, FolderError> {
         let discarded = self.disk.state.work_dir()?.open_dir(&Name::made(DISCARDED.to_owned()));
-        Found::from(discarded).and_then(|it| TurnShelf::open(&it)).known()
+        Found::from(discarded).and_then(|discarded| TurnShelf::open(&discarded)).known()
     }
 
     fn recorded_turns(&self) -> Result<Vec<LostTurn>, FolderError> {
-        self.turn_shelf()?.map_or(Ok(Vec::new()), |it| it.turns())
+        self.turn_shelf()?.map_or(Ok(Vec::new()), |shelf| shelf.turns())
     }
 
     /// Removes old records, unless a problem still asks the admin to decide. It needs no deadline: the locks of a service
@@ -101,10 +115,10 @@ impl Engine {
     pub(super) fn answer_about_lost(&self, request: &LostRequest) -> Answer {
         let report = || {
             let mut turns = self.recorded_turns()?;
-            turns.retain(|it| it.directory == request.directory);
+            turns.retain(|turn| turn.directory == request.directory);
             let set_aside = self.review_sets(request)?;
             if let (LostAction::Discard, Some(records)) = (request.action, self.turn_shelf()?) {
-                turns.iter().try_for_each(|it| records.remove(it))?;
+                turns.iter().try_for_each(|turn| records.remove(turn))?;
             }
             let place = self.disk.state.path_of(DISCARDED).join(PLACE);
             let place = json_path::encode(place.as_os_str().as_encoded_bytes());
@@ -122,7 +136,7 @@ impl Engine {
     /// The commands for the service whose turn was recorded last, as sentences that follow another one.
     pub(super) fn lost_turn_advice(&self) -> Option<String> {
         let turns = self.recorded_turns().ok()?;
-        let record = turns.iter().rev().find_map(|it| self.index.services().at(&it.directory));
+        let record = turns.iter().rev().find_map(|turn| self.index.services().at(&turn.directory));
         let service = shell_word(record.map(ServiceRecord::label)?);
         let node = &self.name;
         Some(format!(

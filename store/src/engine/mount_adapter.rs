@@ -1,4 +1,13 @@
-//! Connects [`Mounts`](super::mounts::Mounts) to the engine: it shows them the log and the rows, and acts on their changes.
+//! Connects [`Mounts`](super::mounts::Mounts) to the engine: it shows them the log and the rows, and acts on their
+//! changes.
+//!
+//! Mounts cause two kinds of trouble:
+//!
+//! - A mount *in* the folder may *hide* replicated files. This host's programs then use other files than the cluster
+//!   has, so no answer may vouch for such a path.
+//! - A mount of a single file *from* the folder, as into a container, stays with its inode. Once the file is replaced,
+//!   that inode is an old version in the history, and a program that writes through the mount overwrites it. Such a
+//!   *save* goes back into the folder as a conflict copy.
 
 use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt;
@@ -24,6 +33,7 @@ const ENTRIES_MAX: usize = 64;
 
 /// Why a path could not be followed through its symlinks.
 enum NotFollowed {
+    /// A link leads out of the folder, or in a circle.
     Stray,
     Failed(Fatal),
 }
@@ -39,7 +49,8 @@ impl Engine {
     /// Takes in new mounts, and the saves through mounts of old versions.
     pub(super) fn mounts_pass(&mut self) -> Result<(), Fatal> {
         self.poll_mounts();
-        // Before that, a file in quarantine would be judged by a log or by rows that are not complete yet.
+        // A save goes to quarantine. During the start or the scan after a power outage, it would be judged there by a
+        // log or by rows that are not complete yet.
         if self.is_live() && !self.is_recovering() {
             for content in self.mounts.saves.take_unchecked() {
                 self.fetch_overwritten(content)?;
@@ -63,11 +74,13 @@ impl Engine {
             // An open directory leads beneath the mount, where no program would see what is placed.
             self.disk.dirs.clear();
         }
+        // The watcher gets no event for a mount, and has to find that the path is left out now.
         for point in mounted {
             self.ask_watch(WatchRequest::Examine(point));
         }
         for point in unmounted {
-            // A `sync` that follows the unmount must not be told of the refusals from before it.
+            // Files that could not be placed beneath the mount are tried again at once, so that a `sync` that follows
+            // the unmount is not told of the refusals from before it.
             let stuck = &self.inbound.stuck;
             for &id in stuck.blocked() {
                 if stuck.refused_at(id).is_some_and(|path| path.is_within(&point)) {
@@ -84,7 +97,8 @@ impl Engine {
     pub(super) fn mount_points(&mut self) -> BTreeSet<RelPath> {
         let changes = self.mounts.refresh(&self.disk.folder);
         self.follow_mounts(changes);
-        // A subvolume is in no mount table. The watcher's report may be older than an unmount.
+        // A subvolume is in no mount table, so it is known only from the watcher's report. That may be older than an
+        // unmount, so the device is checked again.
         let folder = &self.disk.folder;
         let is_beyond =
             |path: &RelPath| folder.look(path).is_surely(|stat| stat.dev != folder.identity().dev);
@@ -112,6 +126,8 @@ impl Engine {
         Ok(self.covered_at(point)?.is_hidden())
     }
 
+    /// What the folder would have at a mount point without the mount: by the log, or else by a row that is not sent
+    /// yet.
     fn covered_at(&mut self, point: &RelPath) -> Result<Covered, Fatal> {
         // The row goes first: this disk may not have followed a rename of the log yet.
         let row = self.resolve_local(point)?;
@@ -122,6 +138,7 @@ impl Engine {
         let in_log = file.map_or(Ok(None), |id| self.index.record(id))?.map(|record| record.body);
         let on_disk = row.map_or(Ok(None), |id| self.row(id))?.and_then(|row| row.seen?.body);
         let Some(body) = in_log.or(on_disk) else { return Ok(Covered::Nothing) };
+        // Each host keeps its own files at an ignored path, so a mount there hides nothing of the cluster's.
         if self.ignored_here(point, body == Body::Directory)?.is_some() {
             return Ok(Covered::Nothing);
         }
@@ -143,7 +160,7 @@ impl Engine {
         if let Some(file) = file {
             for (name, id) in self.index.children(file, None, ENTRIES_MAX)? {
                 let record = self.index.record(id)?;
-                entries.push((name, record.is_some_and(|it| it.body == Body::Directory)));
+                entries.push((name, record.is_some_and(|record| record.body == Body::Directory)));
             }
         }
         if let Some(row) = row {
@@ -167,16 +184,19 @@ impl Engine {
         if self.mounts.hiding().is_empty() {
             return Ok(Vec::new());
         }
+        // A mount can hide the path itself, any link on the way, or the place where the links lead.
         let mut places = vec![path.clone()];
         let target_at = |at: &RelPath| {
             let target = self.link_target_at(at).map_err(NotFollowed::Failed)?;
-            places.extend(target.is_some().then(|| at.clone()));
+            if target.is_some() {
+                places.push(at.clone());
+            }
             Ok(target)
         };
         let top = || self.disk.folder.path().map(|top| top.as_os_str().as_bytes().to_vec());
         match follow((path, true), target_at, top) {
             Ok(followed) => places.push(followed.path),
-            // It may come back into the folder anywhere.
+            // A link that leaves the folder may come back into it anywhere, so every mount counts.
             Err(NotFollowed::Stray) => places.push(RelPath::root()),
             Err(NotFollowed::Failed(error)) => return Err(error),
         }
@@ -199,7 +219,7 @@ impl Engine {
             return Ok(false);
         }
         let is_hidden = |path: &RelPath| hiding.iter().any(|point| path.is_within(point));
-        // The refusal usually tells, and saves two lookups for each of many files.
+        // The path at which placing was refused usually tells, and saves two lookups for each of many files.
         if self.inbound.stuck.refused_at(id).is_some_and(is_hidden) {
             return Ok(true);
         }
@@ -215,8 +235,8 @@ impl Engine {
         let content = saved.content;
         // Once the file has left the history, nothing else tells that this version is missing.
         self.mounts.saves.note_overwritten(content);
-        let unique = (self.incarnation, self.rows.new_id());
-        let kept = kept_name(unique, saved.file, Some(&saved_name(content)));
+        let row_id = self.rows.new_id();
+        let kept = kept_name(self.incarnation, row_id, saved.file, Some(&saved_name(content)));
         match self.disk.history.give_back(saved, &self.disk.quarantine, &kept) {
             Ok(()) => {
                 log::warn!("event=old_version_written content={content}");
@@ -228,6 +248,7 @@ impl Engine {
         self.fetch_overwritten(content)
     }
 
+    /// Fetches an overwritten version from another host, as if it had been found corrupt, unless the history has it.
     fn fetch_overwritten(&mut self, content: ContentId) -> Result<(), Fatal> {
         if self.disk.history.has(content) {
             return Ok(());
@@ -236,9 +257,11 @@ impl Engine {
         self.version_damaged(content)
     }
 
-    /// Has the conflict copies of earlier saves examined, if a program has saved one of them again.
+    /// Asks the watcher to examine the conflict copies of earlier saves, if a program has saved one of them again. The
+    /// mount may hold a deleted name of such a file, for which the folder's watcher gets no events.
     fn follow_saves(&mut self) -> Result<(), Fatal> {
         if !self.has_scanned() {
+            // Each save is taken for watching only once, and before the end of the first scan it may have no row yet.
             return Ok(());
         }
         let unwatched = self.mounts.saves.take_unwatched();
@@ -265,7 +288,9 @@ impl Engine {
     fn row_of_save(&self, save: Save) -> Result<Option<LocalId>, Fatal> {
         let row = self.tables()?.of_inode(save.ino)?;
         let stat = row.map_or(Ok(None), |id| self.seen_stat(id))?;
-        Ok(row.filter(|_| stat.is_some_and(|stat| save.is(&stat))))
+        // The inode number may belong to another file by now.
+        let is_saved_file = stat.is_some_and(|stat| save.is(&stat));
+        Ok(if is_saved_file { row } else { None })
     }
 
     /// The notices about mounts through which programs have saved old versions.
@@ -273,6 +298,7 @@ impl Engine {
         let mut notices = Vec::new();
         for save in self.mounts.saves.all().to_vec() {
             let Some(row) = self.row_of_save(save)? else {
+                // The copy was deleted or replaced. Only a complete scan proves that.
                 if self.has_scanned() {
                     self.mounts.saves.remove(save);
                 }

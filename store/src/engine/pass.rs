@@ -24,13 +24,15 @@ impl Engine {
         self.pass_sending(|_| Ok(()))
     }
 
-    /// The same, with a function that hands the messages over as soon as the proposal is among them.
+    /// Makes a pass, and calls `hand_over` to send the queued messages as soon as the proposal is among them. So an
+    /// edit does not wait for the rest of the pass.
     pub(super) fn pass_sending(
         &mut self,
         hand_over: impl FnOnce(&mut Self) -> Result<(), Fatal>,
     ) -> Result<(), Fatal> {
         let is_full = self.has_to_stall();
         self.follow_threads()?;
+        // The index cannot be used any more after a failed write, so nothing is placed or proposed on a full disk.
         if is_full {
             return self.answer_without_space();
         }
@@ -52,11 +54,13 @@ impl Engine {
 
     /// Makes the folder show the log.
     fn show_log(&mut self) -> Result<(), Fatal> {
-        // The policy and the level decide what the rest of the pass may do.
+        // These two decide what the rest of the pass may do: how files are treated that were in the folder before the
+        // node joined, and the cluster's *level*, which says which features all members understand.
         self.end_adoption_policy();
         self.raise_at_start()?;
         // Reads need only the index, so they do not wait for the disk.
         self.answer_applied_reads()?;
+        // A new cluster of one is about to reach the newest level. Requests wait for that, since they may depend on it.
         if !self.is_raising_alone() {
             self.ask_for_reads();
         }
@@ -66,19 +70,21 @@ impl Engine {
         // Placing may replace an ignore file whose former rules were never read.
         self.retry_unread_rules()?;
         self.place_all()?;
-        // Their homes may have just been placed.
+        // Ignored files that moved away with their directory go back when a new directory gets its former path. That
+        // directory may have just been placed.
         self.bring_ignored_home()
     }
 
     /// Proposes what the log lacks.
     fn send_changes(&mut self) -> Result<(), Fatal> {
-        // Both add to what can be proposed.
+        // Both add to what can be proposed: files that changed while a copy of them was sent, and transactions of
+        // clients whose contents have reached a majority.
         self.end_snapshots()?;
         self.queue_large_transactions();
         self.propose()?;
-        // The proposal has made room in the outbox.
+        // While the outbox is full, the watcher reports only the changes of services. The proposal may have made room.
         self.focus_watcher();
-        // A proposal must not be out before the note about it.
+        // The note about the proposal must be in the journal before it is sent, or a restart would not know of it.
         self.flush_journal()
     }
 
@@ -88,7 +94,7 @@ impl Engine {
         self.holds_pass()?;
         self.rpm_names_pass()?;
         self.tick()?;
-        // The tick places files too.
+        // The tick places files too, so ignored files may have a directory to go back to.
         self.bring_ignored_home()?;
         self.send_pages()?;
         self.fill_drafts()?;
@@ -100,7 +106,8 @@ impl Engine {
     /// Tells the log and the clients how far this host is.
     fn report(&mut self) -> Result<(), Fatal> {
         self.answer_change_polls();
-        // The log drops the entries that are reported, so a restart must not need them.
+        // The log drops the entries that are reported, so a restart must not need them. What was learnt from them is
+        // saved first: the edits that a rename carried to another path, and the rows.
         self.save_carried();
         self.flush_journal()?;
         self.report_progress()?;
@@ -117,7 +124,9 @@ impl Engine {
 
     /// Answers the clients while the disk is full, and refuses what would need space.
     fn answer_without_space(&mut self) -> Result<(), Fatal> {
+        // Entries that the log may drop free some space.
         self.release_log();
+        // These would wait for as long as the disk is full, because the node applies no entries.
         self.refuse_writes_without_space();
         self.give_up_reads(&Answer::NoSpace);
         self.give_up_flushes(&Answer::NoSpace);
@@ -128,7 +137,7 @@ impl Engine {
         self.waits_pass()?;
         self.path_reports_pass();
         self.peer_status_pass()?;
-        // Only a full disk is waited for. Other errors of the disk end the node.
+        // This tries again to write the notes that did not fit. If the disk is still full, that is no error.
         self.flush_journal()
     }
 }

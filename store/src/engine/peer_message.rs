@@ -1,4 +1,8 @@
-//! Messages between the engines of two nodes, on the content connections.
+//! Messages between the engines of two nodes. They bypass the log, and share the connections of the content workers.
+//!
+//! The first four transfer a *state*: the whole agreed picture at one position of the log, in pages. A node needs one
+//! if the log no longer has the entries that it lacks. The members of a cluster are upgraded one by one, so two
+//! versions of Pickbox must be able to read each other's messages.
 
 use pickbox_raft_core::ids::LogPosition;
 use serde::{Deserialize, Serialize};
@@ -7,7 +11,8 @@ use crate::engine::cluster::comparison::StateDigest;
 use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse};
 use crate::index::Cursor;
 
-/// The first byte of each message. No message of the content workers begins with it.
+/// The first byte of each message, by which a content worker knows to pass it on to its engine. No message between
+/// content workers begins with it.
 pub const ENGINE_TAG: u8 = 0xE0;
 
 /// A message between the engines of two nodes.
@@ -37,9 +42,9 @@ pub(in crate::engine) enum PeerMessage {
         /// The position that was asked for.
         position: LogPosition,
     },
-    /// The digest of the sender's agreed tree.
+    /// The digest of the sender's agreed tree. Nodes compare these to check that the log gave them the same result.
     Sum(StateDigest),
-    /// A request; see [`crate::engine::cluster::peer_requests`].
+    /// A question to the other node, for example for its status. [`crate::engine::cluster::peer_requests`] lists them.
     Ask {
         /// The version of the request's format.
         version: u8,
@@ -48,7 +53,7 @@ pub(in crate::engine) enum PeerMessage {
         /// The request.
         question: PeerRequest,
     },
-    /// A response.
+    /// The response to an [`Self::Ask`].
     Tell {
         /// The version of the response's format.
         version: u8,
@@ -59,7 +64,8 @@ pub(in crate::engine) enum PeerMessage {
     },
 }
 
-/// Zeros in place of the fields that a later version adds at the end of a message.
+/// Padding for a message from an earlier version, which lacks the fields that were added at its end since. In
+/// postcard's encoding a zero reads as 0, `false`, `None` or an empty list.
 const LATER_FIELDS: [u8; 32] = [0; 32];
 
 impl PeerMessage {
@@ -67,6 +73,7 @@ impl PeerMessage {
     /// earlier version lacks are zero.
     pub(in crate::engine) fn read(bytes: &[u8]) -> postcard::Result<Self> {
         match postcard::from_bytes(bytes) {
+            // The sender may be an earlier version. Any other error means that the message is unknown or damaged.
             Err(postcard::Error::DeserializeUnexpectedEnd) => {
                 postcard::from_bytes(&[bytes, &LATER_FIELDS].concat())
             }

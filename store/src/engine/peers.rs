@@ -1,4 +1,5 @@
-//! Messages from and to the engines of other nodes.
+//! Hands each message from the engine of another node to the part that it is for, and queues messages to those engines.
+//! They carry the pages of a state transfer, digests of the agreed tree, and questions with their answers.
 
 use pickbox_raft_core::ids::NodeId;
 
@@ -10,6 +11,7 @@ use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 
 impl Engine {
+    /// Takes a message from the engine of the node `from`.
     pub(in crate::engine) fn peer_message(
         &mut self,
         from: NodeId,
@@ -31,13 +33,20 @@ impl Engine {
             Ok(PeerMessage::Tell { version, number, told }) => {
                 self.told(from, version, number, told)?;
             }
+            // Perhaps a later version sent it. Another node's unreadable message must not end this node.
             Err(_) => log::warn!("event=peer_garbage from={from}"),
         }
         Ok(())
     }
 
-    /// Takes a message while the disk is full: requests are answered and the status and decisions of other nodes are
-    /// read. Other messages are dropped, because their senders repeat them.
+    /// Takes a message while the disk is full. Only three kinds are handled then:
+    ///
+    /// - Questions are answered, so that other hosts can see what is wrong with this one.
+    /// - The status of another node is read, since a client of this node waits for it.
+    /// - The answer to an approval or rejection of another node's hold is read. Such a decision is sent only once, so
+    ///   its outcome would otherwise stay unknown.
+    ///
+    /// Other messages may lead to writes. They are dropped, and their senders repeat them.
     ///
     /// # Errors
     /// As [`Self::run`].
@@ -58,6 +67,7 @@ impl Engine {
         }
     }
 
+    /// Queues a message for the engine of another node. It is lost if that node cannot be reached.
     pub(in crate::engine) fn send_to_peer(
         &mut self,
         to: NodeId,

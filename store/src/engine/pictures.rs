@@ -1,7 +1,8 @@
 //! Compares all records with all rows: at the start, and after a state transfer.
 //!
 //! There may be a million rows, and nearly all of them equal their records. So records and rows are read in
-//! the order of the index, and only rows that differ are settled one by one ([`Engine::settle`]).
+//! the order of the index, and only rows that differ are *settled* one by one: [`Engine::settle`] queues a row to be
+//! proposed, or its file to be placed.
 
 use pickbox_types::record::{Body, FileId, Record};
 
@@ -17,9 +18,12 @@ const PAGE_ROWS: usize = 1024;
 impl Engine {
     /// Compares every record with its row, and every row with its record.
     pub(super) fn compare_all(&mut self) -> Result<(), Fatal> {
+        // Records may have come without their entries being applied here, so the whole tree is searched for paths that
+        // the ignore rules take out of the cluster.
         self.search_for_ignored(FileId::ROOT);
         let rows = self.rows_to_settle()?;
-        // If all rows equal records, each another one, and there are no more records, none lacks a row.
+        // The search for records without a row reads all records, so it is skipped if counting proves that there are
+        // none: every row equals a record, no two rows stand for one file, and there are as many rows as records.
         let records = self.index.record_count()?;
         if !rows.is_empty() || self.tables()?.row_and_file_counts()? != (records, records) {
             self.queue_files_without_row()?;
@@ -29,7 +33,8 @@ impl Engine {
                 self.compare_row(id, &row)?;
             }
         }
-        // The targets of links may be newer than the links, so the links are placed last.
+        // The files were not queued in the order of the log, and the target of a symlink may be newer than the link. So
+        // the links go to the end of the queue, or they would lead nowhere for a while.
         for id in self.inbound.unplaced.first(usize::MAX) {
             if let Some(Record { body: Body::Symlink { .. }, .. }) =
                 self.index.uncached_record(id)?
@@ -40,6 +45,7 @@ impl Engine {
         Ok(())
     }
 
+    /// Queues the files of the log that this disk has no row for, so that they are placed.
     fn queue_files_without_row(&mut self) -> Result<(), Fatal> {
         let mut after = None;
         loop {
@@ -52,25 +58,37 @@ impl Engine {
         }
     }
 
-    /// The rows that may differ from their records or have work pending, in order. While files are suspect or being
-    /// adopted, these are all rows, because `settle` decides about such files.
+    /// The rows that may differ from their records or have work pending, in order. Since this reads all rows, it also
+    /// takes the *census*: the count of the files that use each account, which the correction of owners needs.
     fn rows_to_settle(&mut self) -> Result<Vec<LocalId>, Fatal> {
         let mut census = Census::new(self.disk.owners.rule, self.me);
-        let is_doubtful = self.lifecycle.outage.is_some() || !self.lifecycle.suspects.is_empty();
-        if is_doubtful || self.inbound.incoming.has_doubts() || self.lifecycle.adoption.is_some() {
+        // In three cases `settle` has to see even the rows that equal their records:
+        // - After a power outage, a file may be damaged although its row looks right.
+        // - Staging has contents that were kept in case an outage lost their files. They go when a file proves sound.
+        // - The files that were in the folder before the node joined are still being *adopted*, that is, matched with
+        //   the log.
+        let may_be_damaged = self.lifecycle.outage.is_some() || !self.lifecycle.suspects.is_empty();
+        if may_be_damaged || self.inbound.incoming.has_doubts() || self.lifecycle.adoption.is_some()
+        {
             let rows = self.tables()?.ids()?;
+            // Here the census costs a read of each row, so it is taken only if it is needed and missing.
             if self.disk.owners.lacks_census() {
                 for id in &rows {
-                    self.row(*id)?.iter().for_each(|row| census.count_row(row));
+                    if let Some(row) = self.row(*id)? {
+                        census.count_row(&row);
+                    }
                 }
                 self.disk.owners.begin_census(census);
             }
             return Ok(rows);
         }
+        // `uneven_rows` reads on other threads, which see only what is committed.
         self.index.commit()?;
         let mut rows =
             uneven_rows(&self.index.reader(), self.rows.end(), self.disk.owners.rule, &mut census)?;
         self.disk.owners.begin_census(census);
+        // Rows that equal their records may still have work pending, or a content that is kept for placing them.
+        // Settling ends the one and releases the other.
         rows.extend(self.pending.ids());
         let tables = Tables::of(&self.index)?;
         for file in self.inbound.incoming.files() {
@@ -81,16 +99,23 @@ impl Engine {
         Ok(rows)
     }
 
+    /// Settles one row, unless the first scan of the folder will do that.
     fn compare_row(&mut self, id: LocalId, row: &Placed) -> Result<(), Fatal> {
+        // Pending work is not stored, so a file that the former run left in quarantine has to be queued for the sweep
+        // again.
         if row.parent == LocalId::QUARANTINE {
             self.pending.quarantine(id);
         }
-        // The first scan reports new files and reads those whose content is unknown.
+        // A file that is new to the log, or whose content is unknown, is left to the first scan, which reports and
+        // reads it anyway. After a state transfer that scan may be over, and then the row is settled here.
         let is_new = row.base.is_none() && row.parent != LocalId::QUARANTINE;
-        let unread = row.seen.as_ref().is_some_and(|seen| seen.body.is_none());
-        if !(is_new || unread) || self.has_scanned() {
+        let is_unread = row.seen.as_ref().is_some_and(|seen| seen.body.is_none());
+        let is_for_scan = is_new || is_unread;
+        if !is_for_scan || self.has_scanned() {
             self.settle(id)?;
         }
+        // If the file was not queued to be placed, it is either up to date or kept back by a local change.
+        // `find_outdated` checks that later, so that an outdated file does not pass for placed.
         if let Some(base) = &row.base {
             self.inbound.unplaced.passed_over(base.id);
         }

@@ -1,4 +1,7 @@
 //! The input and output of the engine. All are values, so that a test can take the part of any neighbour.
+//!
+//! The neighbours are other threads: the *log* (consensus), the *watcher* (inotify and walks), the *content worker*
+//! (transfers of large files, and the connections for them), and the *syncer* (which syncs files for a checkpoint).
 
 use crossbeam_channel::{Receiver, Sender};
 use pickbox_raft::api::{Command, Delivery};
@@ -59,25 +62,28 @@ pub enum Event {
 pub enum Taken {
     /// It was taken.
     Yes,
-    /// Too many requests wait. The engine asks for a walk of the whole folder later.
+    /// Too many requests wait. The engine does not wait for room, since the watcher may be waiting for the engine. It
+    /// repeats the request later, or asks for a walk of the whole folder in its place.
     No,
 }
 
 /// Whether another node can be reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reached {
-    /// The message was sent, or dropped because too many are waiting.
+    /// There is a connection. The message was sent, or dropped because too many are waiting; that is no reason to tell
+    /// clients that the node is offline.
     Yes,
-    /// There is no connection.
+    /// There is no connection. Clients that wait for that node are answered at once.
     No,
 }
 
 /// The channels to the neighbours. All are bounded. The senders of the incoming ones wait when they are full; the
-/// receivers of the outgoing ones never wait for the engine.
+/// receivers of the outgoing ones never wait for the engine, so no two threads can wait for each other.
 pub struct Channels {
     /// From the log.
     pub deliveries: Receiver<Delivery>,
-    /// From the watcher. Not read during the start, so that the watcher waits.
+    /// From the watcher. Not read while a start replays the log, since there is no current agreed picture to compare
+    /// sightings with. The watcher waits meanwhile.
     pub sightings: Receiver<Sighting>,
     /// From the content worker.
     pub contents: Receiver<ContentEvent>,

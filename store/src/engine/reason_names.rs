@@ -1,4 +1,9 @@
-//! The names of all reasons to wait, so that the simulated folder can count which of them it reaches.
+//! The names of all reasons to wait, so that the simulated folder can count which of them it reaches. A reason that
+//! no run reaches is a gap in the simulation. Users never see these names.
+//!
+//! Three things can wait: a *row* (a change of this disk on its way to the log), a *file* (a version of the log on its
+//! way to this disk), and the whole *node* (a halt). The types [`Wait`], [`WaitReason`] and [`Halt`] explain each
+//! reason. Variants are named one by one where they wait for different things, and their data is ignored.
 
 use crate::engine::gates::Halt;
 use crate::engine::inbound::wait_reason::WaitReason;

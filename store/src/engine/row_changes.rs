@@ -1,4 +1,13 @@
-//! Writes rows, and does what follows from each change in the other parts of the engine.
+//! Writes rows, and tells the other parts of the engine what follows from each change.
+//!
+//! A *row* is what this node knows about one entry of its disk: its place (the row of its directory, and a name), what
+//! the watcher last saw there (`seen`), and the last version in common with the log (`base`). Other parts keep state by
+//! row or by path, which goes stale when a row moves, gets another file or is deleted. `write_row` updates that state
+//! in one place, so that no caller can forget it.
+//!
+//! A path is *left out* if it cannot be replicated, such as a socket or an unreadable file. Those paths, and the paths
+//! of files that are open for writing, often have no row. So they are listed by path, and have to follow their
+//! directories.
 
 use pickbox_fs::FolderError;
 use pickbox_types::name::{DEPTH_MAX, RelPath};
@@ -14,12 +23,14 @@ use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
 
 impl Engine {
-    /// Writes or deletes a row. A deleted row that others are still below stays, without a file and a base, until the
-    /// last of them is deleted.
+    /// Writes a row, or deletes it if `row` is `None`.
     pub(super) fn set_row(&mut self, id: LocalId, row: Option<&Placed>) -> Result<(), Fatal> {
         let Some(row) = row else { return self.remove_row(id) };
+        // A row that no longer deletes or overwrites anything has nothing to approve, so it leaves its hold.
         let kept = row.hold.map(|_| row.clone().without_idle_hold());
         let row = kept.as_ref().unwrap_or(row);
+        // Changes leave in the order in which they were made. A queued file that is edited again goes to the end of the
+        // outbox, or its new state would overtake the changes of other files in between.
         if self.pending.is_ahead(id)
             && self.tables()?.shared(id)?.is_some_and(|old| is_edited(&old, row))
         {
@@ -31,7 +42,9 @@ impl Engine {
         Ok(())
     }
 
-    /// Moves the paths of files that are left out or open, if the directory above them moved.
+    /// Follows a directory's change from `old` to `row` in the lists of paths that are left out or open for writing.
+    /// The paths below it move with it, or are dropped if it is gone. Otherwise `status` would list paths that do not
+    /// exist.
     fn carry_left_out(&mut self, old: &Placed, row: Option<&Placed>) -> Result<(), Fatal> {
         if self.sightings.left_out.is_empty() && self.sightings.open_for_writing.is_empty() {
             return Ok(());
@@ -40,11 +53,11 @@ impl Engine {
             |row: &Placed| row.seen.as_ref().is_some_and(|seen| seen.stat.kind == Kind::Directory);
 
         let row = row.filter(|row| is_there(row));
-        if !is_there(old)
-            || row.is_some_and(|row| (row.parent, &row.name) == (old.parent, &old.name))
-        {
+        let has_stayed = row.is_some_and(|row| (row.parent, &row.name) == (old.parent, &old.name));
+        if !is_there(old) || has_stayed {
             return Ok(());
         }
+        // A directory in quarantine has no path, so no paths are listed below it.
         let Some(above) = self.path_of_row(old.parent)? else { return Ok(()) };
         if self.resolve_local(&above)? != Some(old.parent) {
             // Another directory has that path now, and the paths below are in that one.
@@ -57,15 +70,15 @@ impl Engine {
         };
         let mut moved = self.sightings.left_out.moved(&from, to.as_ref());
         moved.extend(moved_below(&mut self.sightings.open_for_writing, &from, to.as_ref()));
-        // The watcher may have reported their changes by the former paths.
+        // The watcher may have reported their changes by the former paths, so they are looked at again.
         for path in moved {
             self.ask_watch(WatchRequest::Examine(path));
         }
         Ok(())
     }
 
-    /// A directory lost its name to another file. The paths of files left out below it are dropped, and the directory
-    /// is listed again when it is found.
+    /// Drops the paths that are left out or open for writing below a directory that has lost its name to another file.
+    /// They cannot be moved, since the directory's new place is not known yet.
     fn drop_left_out(&mut self, id: LocalId) -> Result<(), Fatal> {
         let known = self.sightings.left_out.len() + self.sightings.open_for_writing.len();
         if known == 0 {
@@ -73,16 +86,19 @@ impl Engine {
         }
         let row = self.row(id)?;
         let path = self.path_of_row(id)?;
-        let (Some(seen), Some(path)) = (row.and_then(|row| row.seen), path) else { return Ok(()) };
+        let Some(seen) = row.and_then(|row| row.seen) else { return Ok(()) };
+        let Some(path) = path else { return Ok(()) };
         self.sightings.left_out.moved(&path, None);
         moved_below(&mut self.sightings.open_for_writing, &path, None);
         if self.sightings.left_out.len() + self.sightings.open_for_writing.len() < known {
+            // The directory is listed again when it turns up, which finds the dropped entries at their new paths.
             self.owe_list(&seen.stat);
         }
         Ok(())
     }
 
-    /// Writes a row and returns the file of the log that it had as its base.
+    /// Stores a row, or removes it if `row` is `None`, and updates all state that depends on it. Returns the file of
+    /// the log that was the row's base before.
     fn write_row(&mut self, id: LocalId, row: Option<&Placed>) -> Result<Option<FileId>, Fatal> {
         log::trace!("event=row id={} {}", id.get(), row.map(in_short).unwrap_or_default());
         debug_assert!(row.is_none_or(|row| row.parent != id), "{id:?} is its own directory");
@@ -91,28 +107,35 @@ impl Engine {
                 .is_none_or(|seen| seen.body.as_ref().is_none_or(|body| seen.has_kind_of(body))),
             "the body of {row:?} is of another kind"
         );
+        // The ignore rules of a directory that moves have to be noted while its row still has the former path.
         let moved_by = self.before_row_changes(id, row)?;
         let RowChange { former, had_name, deprived } = self.rows.put(&self.index, id, row)?;
+        // The part for owners counts how many files use each account.
         self.disk.owners.row_changed(id, former.as_ref(), row);
         self.lifecycle.index_changed = true;
         if let Some(other) = deprived {
-            // Only one file can have a name: the other one is found elsewhere, or was deleted.
+            // This row took the name of another one. That row's file was moved or deleted, so it counts as missing
+            // until it turns up elsewhere or its deletion is sent.
             if !self.pending.is_missing(other) {
                 self.mark_missing(other);
             }
             self.drop_left_out(other)?;
         }
         if let Some(former) = &former {
+            // If the row had lost its name before, the paths below that name are another directory's.
             if had_name {
                 self.carry_left_out(former, row)?;
             }
+            // A file that stays in quarantine without its row would otherwise be forgotten there.
             self.note_unclaimed(former, row);
         }
         let file = |row: &Placed| row.base.as_ref().map(|base| base.id);
-        let holds_nothing = row
+        // Only a row that is known to be no directory has nothing below it. One whose file is gone may still have rows.
+        let is_leaf = row
             .and_then(|row| row.seen.as_ref())
             .is_some_and(|seen| seen.stat.kind != Kind::Directory);
-        if !holds_nothing && former.as_ref().is_some_and(|old| file(old) != row.and_then(file)) {
+        if !is_leaf && former.as_ref().is_some_and(|old| file(old) != row.and_then(file)) {
+            // The rows below it are in another directory of the log now, which `compare_renamed` follows up.
             self.sightings.renamed.insert(id);
             if let Some(row) = row {
                 // The ignore rules of that directory of the log apply to this one now.
@@ -120,46 +143,54 @@ impl Engine {
             }
         }
         if let (Some(former), Some(row)) = (&former, row)
-            && !holds_nothing
+            && !is_leaf
         {
+            // If the directory has moved, the watcher will not find names that were asked for by its former path, and
+            // pending work below it may have entered or left the directory of a service.
             self.ask_again(former, row)?;
             self.note_zone_crossing(former, row)?;
+            // A directory that is moved or made readable waits for the deletions below it, so that no host shows the
+            // deleted files. A new directory has no base that would reveal such a change, so it is noted here.
             if row.base.is_none() && exposes(former, row) {
                 self.pending.expose(id);
             }
         }
         let was = former.as_ref().and_then(file);
         let former = former.and_then(|former| former.seen);
-        let is_the_same = row
+        let is_same_inode = row
             .and_then(|row| row.seen.as_ref())
             .zip(former.as_ref())
             .is_some_and(|(seen, former)| seen.stat.same_inode(&former.stat));
-        if !is_the_same {
-            // The open handle belongs to another directory.
+        if !is_same_inode {
+            // The row stands for another inode now, or for none. A cached handle would lead into the former directory,
+            // and a flush that waits for this row has to look for the former file elsewhere.
             self.disk.dirs.remove(&id);
             if let Some(former) = &former {
                 self.clients.barriers.flushes.file_departed(id, &former.stat);
             }
         }
+        // Files that were ignored at the former path stay ignored. They may be secrets, which a move must not send.
         if let Some(by) = moved_by {
             self.directory_has_path(id, by)?;
         }
         Ok(was)
     }
 
-    /// Compares the rows in directories whose file in the log changed. Rows in the outbox are compared anyway, and rows
-    /// without a base have no place in the log.
+    /// Compares the rows in the directories that stand for another directory of the log than before. In the log, a
+    /// place is a name in a directory, so these rows have moved although nothing happened to them on the disk.
     pub(super) fn compare_renamed(&mut self) -> Result<(), Fatal> {
         if !self.is_live() {
-            // All rows will be compared.
+            // The start is still replaying the log, and compares all rows afterwards.
             self.sightings.renamed.clear();
         }
         while let Some(directory) = self.sightings.renamed.pop_first() {
             let mut after = None;
             while let Some(page) = self.next_children(directory, &mut after)? {
                 for (_, child) in page {
-                    let is_open = self.pending.is_ahead(child);
-                    if !is_open && self.row(child)?.is_some_and(|row| row.base.is_some()) {
+                    // A row that is queued or in flight is compared anyway. One without a base has no place in the log
+                    // that could differ.
+                    let is_ahead = self.pending.is_ahead(child);
+                    if !is_ahead && self.row(child)?.is_some_and(|row| row.base.is_some()) {
                         self.settle(child)?;
                     }
                 }
@@ -175,7 +206,10 @@ impl Engine {
         }
     }
 
+    /// Deletes a row. If other rows are still below it, it stays as a placeholder without a file and a base, because
+    /// their paths lead through it. The placeholder is deleted with the last of them.
     fn remove_row(&mut self, mut id: LocalId) -> Result<(), Fatal> {
+        // Each round goes up one directory. The bound ends the loop even if rows form a cycle.
         for _ in 0..DEPTH_MAX {
             let Some(old) = self.row(id)? else { return Ok(()) };
             // The removal of a name must be synced like a new name.
@@ -187,7 +221,8 @@ impl Engine {
                 let was = self.write_row(id, Some(&gone))?;
                 self.unplace(was);
                 if gone.parent == LocalId::QUARANTINE {
-                    // Its caller may have taken it for gone. Only the sweep ends it.
+                    // The caller may have ended the row's pending work. But only the sweep of the quarantine removes a
+                    // row from there, so the row has to stay queued for that.
                     self.pending.quarantine(id);
                 }
                 return Ok(());
@@ -195,11 +230,13 @@ impl Engine {
             let was = self.write_row(id, None)?;
             self.pending.forget(id);
             self.unplace(was);
+            // The row of the directory may have stayed only for the rows below it. Then it is deleted next.
             let above = self.row(old.parent)?;
-            // One that is being created gets its base from the log, and is deleted there afterwards.
-            if above.is_none_or(|above| above.seen.is_some() || above.base.is_some())
-                || self.pending.is_in_flight(old.parent)
-            {
+            let is_placeholder =
+                above.is_some_and(|above| above.seen.is_none() && above.base.is_none());
+            // If the directory's creation is in flight, its row is about to get a base. It is needed then, to
+            // propose the directory's deletion.
+            if !is_placeholder || self.pending.is_in_flight(old.parent) {
                 return Ok(());
             }
             id = old.parent;
@@ -207,8 +244,11 @@ impl Engine {
         Ok(())
     }
 
-    /// Stores the future row of a file in the journal. This intent must be written before the folder changes.
+    /// Writes the row that a file is about to have into the journal. Call it before the folder is changed: after a
+    /// kill, the next run can then tell the daemon's own write from a user's edit. On a full disk it fails, and the
+    /// folder must be left as it is.
     pub(super) fn note_intent(&mut self, id: LocalId, row: &Placed) -> Placing<()> {
+        // The write will change the times of directories, which must not be sent as a user's change.
         self.row_written(id, row)?;
         self.rows.note_intent(id, row);
         self.flush_journal()?;
@@ -221,6 +261,8 @@ impl Engine {
     /// Writes the journal. If the disk is full, the rest waits in the buffer, and so do the actions that need it
     /// written.
     pub(super) fn flush_journal(&mut self) -> Result<(), Fatal> {
+        // A *pin* keeps a file ignored after its directory has moved. Pins are saved before the rows that rely on them,
+        // or a restart would find the moved directory without them and send its ignored files.
         self.save_pins();
         match self.rows.write_notes() {
             Err(error) if !is_full(&error) => Err(error.into()),
@@ -236,18 +278,20 @@ fn exposes(before: &Placed, now: &Placed) -> bool {
         || is.attributes().may_open(&was.attributes())
 }
 
-/// A row in one line.
+/// Describes a row in one line, for traces and for the simulator.
 pub(super) fn in_short(row: &Placed) -> String {
     let Placed { parent, name, seen, base, .. } = row;
-    let rights = |it: &Attributes| format!("{:o}+{}", it.mode, it.xattrs.iter().count());
-    let seen = seen.as_ref().map(|it| (it.stat.ino, rights(&it.attributes()), &it.body));
-    let base = base
-        .as_ref()
-        .map(|it| (it.id, rights(&it.view.attributes), &it.view.body, &it.view.place, &it.version));
+    let rights = |attributes: &Attributes| {
+        format!("{:o}+{}", attributes.mode, attributes.xattrs.iter().count())
+    };
+    let seen = seen.as_ref().map(|seen| (seen.stat.ino, rights(&seen.attributes()), &seen.body));
+    let base = base.as_ref().map(|base| {
+        (base.id, rights(&base.view.attributes), &base.view.body, &base.view.place, &base.version)
+    });
     format!("in {} {name} {:?} seen {seen:?} base {base:?}", parent.get(), row.state())
 }
 
-/// Whether a later state of a row is another change than the earlier one.
+/// Whether a row differs from its earlier state in what would be proposed: its place, content or attributes.
 fn is_edited(old: &Placed, new: &Placed) -> bool {
     let shown = |row: &Placed| row.seen.as_ref().map(|seen| (seen.body.clone(), seen.attributes()));
     (old.parent, &old.name) != (new.parent, &new.name) || shown(old) != shown(new)

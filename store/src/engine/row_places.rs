@@ -1,4 +1,9 @@
-//! Short forms of what [`RowReader`] and the index answer.
+//! Looks up rows, their paths and their records. These are short forms of what [`RowReader`] and the index answer, with
+//! the error turned into [`Fatal`].
+//!
+//! A *row* ([`Placed`], numbered by a [`LocalId`]) describes an entry of this disk. A *record* ([`Record`], numbered by
+//! a [`FileId`]) describes a file of the log. The two trees differ while changes are on their way, so one file can have
+//! two paths. Nothing here looks at the disk.
 
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::reconcile::{Agreed, Place};
@@ -16,6 +21,7 @@ impl Engine {
         self.rows.reader(&self.index)
     }
 
+    /// The index's tables of rows.
     pub(super) fn tables(&self) -> Result<Tables<'_>, Fatal> {
         Ok(Tables::of(&self.index)?)
     }
@@ -24,6 +30,7 @@ impl Engine {
         Ok(self.rows().get(id)?)
     }
 
+    /// The row with this name in the directory whose row is `parent`.
     pub(super) fn row_at(
         &self,
         parent: LocalId,
@@ -32,24 +39,29 @@ impl Engine {
         Ok(self.rows().at(parent, name)?)
     }
 
+    /// The row that stands for a file of the log.
     pub(super) fn row_of(&self, file: FileId) -> Result<Option<LocalId>, Fatal> {
         Ok(self.tables()?.of_file(file)?)
     }
 
+    /// The path of a row on this disk; `None` if it is outside the folder, as in quarantine.
     pub(super) fn path_of_row(&self, id: LocalId) -> Result<Option<RelPath>, Fatal> {
         Ok(self.rows().path(id)?)
     }
 
-    /// The number of directories above a row.
+    /// The number of directories between the top of the folder and a row; 0 if the row has no path in the folder.
     pub(super) fn depth(&self, row: &Placed) -> Result<usize, Fatal> {
         let path = self.path_of_row(row.parent)?;
         Ok(path.map_or(0, |path| path.names().count()))
     }
 
+    /// The row at a path of this disk.
     pub(super) fn resolve_local(&self, path: &RelPath) -> Result<Option<LocalId>, Fatal> {
         Ok(self.rows().resolve(path)?)
     }
 
+    /// The next page of the rows in a directory, by name; `None` after the last. `after` is the last name of the former
+    /// page, and is moved on.
     pub(super) fn next_children(
         &self,
         directory: LocalId,
@@ -58,31 +70,40 @@ impl Engine {
         Ok(self.rows().next_children(directory, after)?)
     }
 
+    /// The `stat` that the file of a row had when it was seen last; `None` if it is gone.
     pub(super) fn seen_stat(&self, id: LocalId) -> Result<Option<Stat>, Fatal> {
         Ok(self.rows().seen_stat(id)?)
     }
 
+    /// The file of the log that a row stands for; `None` if the log does not have it.
     pub(super) fn file_of(&self, id: LocalId) -> Result<Option<FileId>, Fatal> {
         Ok(self.rows().file_of(id)?)
     }
 
+    /// The directory and name of a row, in the log's terms. A row in quarantine keeps the place of its base, since no
+    /// user moved it.
     pub(super) fn place_of(&self, row: &Placed) -> Result<Place, Fatal> {
         Ok(self.rows().place_of(row)?)
     }
 
+    /// What was last seen of a row's file, in the form that `reconcile` compares.
     pub(super) fn actual(&self, row: &Placed) -> Result<Actual, Fatal> {
         Ok(self.rows().actual(row)?)
     }
 
+    /// A record in the form that `reconcile` compares: without its owner if owners are not replicated.
     pub(super) fn agreed_of(&self, record: &Record) -> Agreed {
         self.rows().agreed_of(record)
     }
 
+    /// The log's version of a file, in the form that `reconcile` compares; `None` if the log does not have the file.
     pub(super) fn agreed(&self, id: FileId) -> Result<Option<Agreed>, Fatal> {
         Ok(self.index.record(id)?.map(|record| self.agreed_of(&record)))
     }
 
-    /// The path of a file of the log: on this disk if it has a row there, else in the log. `None` if neither has it.
+    /// The path of a file of the log. Its path on this disk is preferred, since that is where a user finds it while a
+    /// rename is on its way. If it is not placed yet or in quarantine, this is its path in the log. `None` if it has
+    /// neither.
     pub(super) fn path_of_file(&self, id: FileId) -> Result<Option<RelPath>, Fatal> {
         match self.row_of(id)?.map_or(Ok(None), |local| self.path_of_row(local))? {
             None => Ok(self.index.path_of(id)?),

@@ -1,4 +1,7 @@
-//! Values about rows: their actual state, their place in the log.
+//! Brings records of the log and rows of this disk into the form in which `reconcile` compares them.
+//!
+//! Whatever this node does not replicate is blanked on both sides. Otherwise it would show as a difference for ever,
+//! and the file would be proposed or placed again and again.
 
 use pickbox_types::owner::OwnerRule;
 use pickbox_types::reconcile::{Agreed, Place, View};
@@ -12,14 +15,18 @@ use crate::placed::{Placed, Seen, mode_and_time};
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "it is never stored, and nearly always `Known`")]
 pub(super) enum Actual {
-    /// It is not on the disk.
+    /// The file is not on the disk.
     Gone,
-    /// It is there; its content is not read yet, or the names of its accounts are unknown.
+    /// The file exists, but cannot be compared yet: its content is not read, or the names of its accounts are unknown.
+    /// This must not be taken for [`Self::Gone`], which would send a deletion.
     Unread,
+    /// The file exists, with this content, these attributes and this place.
     Known(View),
 }
 
 impl Actual {
+    /// The file's state if it is known. Callers to whom the difference matters have to check for [`Self::Unread`]
+    /// first.
     pub(super) fn known(self) -> Option<View> {
         match self {
             Self::Known(view) => Some(view),
@@ -48,17 +55,20 @@ pub(super) fn agreed_attributes(
     body: &Body,
     rule: OwnerRule,
 ) -> Attributes {
+    // This node does not set owners, for example because it lacks the right to, so the log's owner is no difference.
     if rule != OwnerRule::Keep {
         attributes.owner = None;
     }
     if *body == Body::Directory {
-        // See `disk/directory_times.rs`.
+        // Placing a file changes the time of its directory, so that time cannot be compared like other attributes. It
+        // is replicated separately, by `disk/directory_times.rs`.
         attributes.mtime = Time::default();
     }
     attributes
 }
 
-/// The row without its owners, if they are not replicated.
+/// Removes the owner from both pictures of a row if this node does not replicate owners, to match
+/// [`agreed_attributes`].
 pub(super) fn without_owner(mut row: Placed, rule: OwnerRule) -> Placed {
     if rule == OwnerRule::Own {
         if let Some(seen) = &mut row.seen {

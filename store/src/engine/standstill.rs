@@ -1,6 +1,10 @@
-//! Checks that each chain of waits ends in a look, a content, a time or a person.
+//! A check for tests and the simulator: pending changes must not wait for each other in a circle, or for work that
+//! nobody will do. Each chain of waits has to end in something outside: a look of the watcher, a content, a time or a
+//! person.
 //!
-//! A reason is as old as the last attempt, so a chain counts only when all its steps have been tried again without effect.
+//! The reason that a change gives for its wait is as old as its last attempt, so stale reasons can form a circle that
+//! does not exist. Chains are therefore followed only at a *standstill*: after many ticks in which all steps were tried
+//! again without effect.
 
 mod search;
 
@@ -17,17 +21,23 @@ const TICKS: u32 = 20;
 #[derive(Debug, Default)]
 pub(super) struct Standstill {
     ticks: u32,
+    /// The engine's next tick as of the last call. It moves on with each tick.
     last_tick_ms: u64,
+    /// The time of the first tick that was counted.
     first_tick_ms: Option<u64>,
 }
 
 impl Standstill {
-    /// Counts a pass that has changed nothing.
+    /// Counts a pass that has changed nothing, and follows all chains after every [`TICKS`] ticks. The caller replaces
+    /// this value by a new one whenever the pending work changes.
     pub(super) fn check(&mut self, engine: &Engine) -> Result<(), String> {
+        // Under a halt, or behind a proposal in flight, work may not be tried again, so its reasons stay stale.
         let is_working =
             engine.gates().halts().next().is_none() && engine.outbound.in_flight.is_none();
         let tick_ms = engine.clock.next_tick_ms;
-        if std::mem::replace(&mut self.last_tick_ms, tick_ms) == tick_ms || !is_working {
+        // Waiting work is retried by ticks, so a pass without one does not count.
+        let has_ticked = std::mem::replace(&mut self.last_tick_ms, tick_ms) != tick_ms;
+        if !has_ticked || !is_working {
             return Ok(());
         }
         self.ticks += 1;
@@ -35,14 +45,17 @@ impl Standstill {
         if !self.ticks.is_multiple_of(TICKS) {
             return Ok(());
         }
-        // Every wait that a time ends would have ended by then.
+        // A wait with a time limit ends a chain, since the time will end it. Once every such limit has long passed, a
+        // wait that is still there counts like any other.
         let are_bounds_over = tick_ms > first_ms + 2 * WAIT_MS;
         let mut search = Search::new(|item| {
+            // Something waits for a file of the log to be placed, but that file is not queued for it.
             if matches!(item, PendingItem::File(_)) && engine.explain(item).is_none() {
                 return Ok(Link::NotPending);
             }
             let (tie, awaited) = engine.awaited_by(item).map_err(|error| error.to_string())?;
-            // A sweep brings a directory from quarantine to where the watcher can look.
+            // The watcher's look will come whatever else the row waits for. Even a directory in quarantine is brought
+            // back by a sweep to where the watcher can look.
             let awaits_look =
                 matches!(item, PendingItem::Row(id) if engine.pending.awaits_look(id));
             let awaits_time = tie == Tie::Bounded && !are_bounds_over;

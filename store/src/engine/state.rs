@@ -1,4 +1,5 @@
-//! The state of the engine. Each field belongs to one folder of the engine.
+//! The state of the engine. Each field belongs to one part of the engine, which has its methods of [`Engine`] in a
+//! folder of its own.
 
 use std::collections::VecDeque;
 
@@ -38,37 +39,61 @@ use crate::placed::LocalId;
 #[derive(Debug)]
 pub struct Engine {
     pub(super) me: NodeId,
+    /// The name of this host in the cluster.
     pub(super) name: String,
+    /// The number of this run, which tells its proposals from those of former runs.
     pub(super) incarnation: Incarnation,
+    /// The database with the agreed picture and the rows.
     pub(super) index: IndexDb,
+    /// The messages that wait to be sent to other threads and nodes.
     pub(super) out: VecDeque<Outgoing>,
     pub(super) clock: Clock,
+    /// What this disk has, and the journal of its changes.
     pub(super) rows: Rows,
+    /// The work that is pending for each row, and why it waits.
     pub(super) pending: Pending,
+    /// The folder, the state directory, the free space and the owners.
     pub(super) disk: DiskState,
+    /// The way from the disk to the log: proposals.
     pub(super) outbound: Outbound,
+    /// Files that left their place, and the holds.
     pub(super) deletions: Deletions,
+    /// The versions of git's lists of tables that lost a conflict.
     pub(super) lost_lists: LostLists,
+    /// What the watcher has reported or still owes, and the ignore rules.
     pub(super) sightings: Sightings,
     pub(super) cluster: ClusterState,
     pub(super) clients: Clients,
+    /// The way from the log to the disk: staging, placing and quarantine.
     pub(super) inbound: Inbound,
+    /// Large contents on their way between the nodes.
     pub(super) contents: Contents,
+    /// Which contents of the past this node keeps.
     pub(super) keeping: Keeping,
+    /// The snapshots that are being deleted to free a full disk.
     pub(super) ending: EndingSnapshots,
+    /// The start, checkpoints, and the recovery after an outage.
     pub(super) lifecycle: Lifecycle,
     pub(super) databases: Databases,
+    /// The search for corrupt files, and their repair.
     pub(super) scrubs: Scrubs,
+    /// The erasing of versions that an admin has ordered to be forgotten.
     pub(super) forgetting: Forgetting,
+    /// Which changes wait for which others.
     pub(super) order: Order,
+    /// The directories that only one host may change.
     pub(super) writers: Writers,
+    /// How far the data of each service is behind.
     pub(super) lags: Lags,
+    /// The search for attributes that a move of a service would drop.
     pub(super) service_attributes: ServiceAttributes,
+    /// The directories of services as this host had them when it lost them in a takeover.
     pub(super) lost_turns: LostTurns,
     pub(super) cuts: Cuts,
     pub(super) mounts: Mounts,
+    /// Wakes the engine when a job on another thread has ended.
     pub(super) bell: Bell,
-    /// Only a simulation has any.
+    /// Jobs that would get threads of their own. Only a simulation has any: it has one thread, and runs them itself.
     pub(super) deferred_jobs: DeferredJobs,
     pub(super) metrics: Metrics,
 }
@@ -80,22 +105,29 @@ impl Engine {
         self.index.reader()
     }
 
-    /// Whether disk and log are compared.
+    /// Whether the start has replayed the log up to this run's first entry, so that disk and log are compared. The
+    /// first scan may still be going on.
     pub(super) fn is_live(&self) -> bool {
         self.lifecycle.phase >= StartPhase::Scanning
     }
 
+    /// Whether the first scan of the folder is complete, so that the changes from before this run are known.
     pub(super) fn has_scanned(&self) -> bool {
         self.lifecycle.phase == StartPhase::Live
     }
 
-    /// Whether no work is pending for a row that the log has.
+    /// Whether a row can be trusted to have no change that the log lacks. Callers take shortcuts for such a row, such
+    /// as not looking at its file again.
     pub(super) fn is_settled(&self, id: LocalId) -> bool {
-        // During the scan after a power outage, the suspect rows are pending themselves.
+        // *Suspects* are files that a power outage may have damaged. During the scan after the outage their rows are
+        // pending, so the second test covers them. At other times they need not be, so no row is trusted until all
+        // suspects are judged.
         (self.lifecycle.suspects.is_empty() || self.is_recovering())
             && !self.pending.is_unsettled(id)
     }
 
+    /// Keeps the bytes of a small file that was just read, so that its proposal need not read them again. `None` drops
+    /// the bytes of an earlier read, which may be outdated.
     pub(super) fn remember_data(&mut self, id: LocalId, data: Option<(ContentId, Vec<u8>)>) {
         match data {
             Some((content, data)) => self.outbound.data.insert(id, content, data),

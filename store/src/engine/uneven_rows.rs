@@ -1,6 +1,10 @@
-//! Finds the rows that differ from their records, among all rows as last committed. The same pass counts their accounts.
+//! Finds the *uneven* rows, which may differ from their records, among all rows as last committed. The same pass takes
+//! the *census*: it counts how many files use each account.
 //!
 //! A start waits for this, and nothing else can run meanwhile. It only reads, so several cores share the rows.
+//!
+//! The caller compares each uneven row in full, and skips the others. So a row that is listed needlessly only costs
+//! time, while one that is missed might never be proposed or placed. In any doubt a row counts as uneven.
 
 use std::num::NonZero;
 use std::ops::Range;
@@ -15,7 +19,8 @@ use crate::engine::row_view::{agreed_version, without_owner};
 use crate::index::{IndexError, Reader, RecordLookup};
 use crate::placed::{LocalId, Placed, ReadTables};
 
-/// Rows for which a thread pays. Tests have few rows, and must see them shared too.
+/// Up to this many rows, starting threads costs more than it saves. Tests have few rows, and must cover the threads
+/// too.
 const THREAD_ROWS_MIN: u64 = if cfg!(test) { 20 } else { 16_384 };
 const THREADS_MAX: u64 = 4;
 
@@ -45,9 +50,11 @@ pub(super) fn uneven_rows(
             (thread::Builder::new().name("compare".to_owned()).spawn_scoped(scope, work), work)
         };
         let mut uneven = Vec::new();
+        // Collected first, so that all threads are started before the first one is awaited.
         for (thread, work) in (0..threads).map(begin).collect::<Vec<_>>() {
-            // If the system has no thread to spare, this one does the work.
-            let (rows, counted) = thread.ok().and_then(|it| it.join().ok()).unwrap_or_else(work)?;
+            // If the thread could not be started or has failed, this one does its share: no row may be skipped.
+            let (rows, counted) =
+                thread.ok().and_then(|thread| thread.join().ok()).unwrap_or_else(work)?;
             uneven.extend(rows);
             census.merge(counted);
         }
@@ -55,12 +62,14 @@ pub(super) fn uneven_rows(
     })
 }
 
+/// The uneven rows among those with these numbers.
 fn uneven_among(
     reader: &Reader,
     numbers: Range<u64>,
     rule: OwnerRule,
     census: &mut Census,
 ) -> Result<Vec<LocalId>, IndexError> {
+    // A new index has no tables of rows yet.
     let Some(tables) = ReadTables::open(reader)? else { return Ok(Vec::new()) };
     reader.with_records(|record_of| compare(&tables, record_of, numbers, rule, census))
 }
@@ -73,16 +82,21 @@ fn compare(
     census: &mut Census,
 ) -> Result<Vec<LocalId>, IndexError> {
     let mut uneven = Vec::new();
-    // The rows of one directory are close together.
-    let mut parent = (LocalId::ROOT, Some(FileId::ROOT));
+    // The last directory and its file in the log. The rows of one directory are close together, so this saves most
+    // look-ups.
+    let mut parent_row = LocalId::ROOT;
+    let mut parent_file = Some(FileId::ROOT);
     for row in tables.rows(numbers)? {
         let (id, row) = row?;
         census.count_row(&row);
-        if row.parent != parent.0 {
-            parent = (row.parent, tables.file_of(row.parent)?);
+        if row.parent != parent_row {
+            parent_row = row.parent;
+            parent_file = tables.file_of(row.parent)?;
         }
+        // A row without a record is new on this disk, or was deleted in the log. Both need work.
         let record = row.base.as_ref().map(|base| record_of(base.id)).transpose()?.flatten();
-        if !record.is_some_and(|record| is_even(without_owner(row, rule), parent.1, &record, rule))
+        if !record
+            .is_some_and(|record| is_even(without_owner(row, rule), parent_file, &record, rule))
         {
             uneven.push(id);
         }
@@ -90,14 +104,22 @@ fn compare(
     Ok(uneven)
 }
 
-/// Whether a row is in the folder, in the directory `parent`, and nothing is to be done about it.
+/// Whether a row certainly needs no work. `parent` is the file of the log that the row's directory stands for.
 fn is_even(row: Placed, parent: Option<FileId>, record: &Record, rule: OwnerRule) -> bool {
-    let Some(seen) = row.seen.filter(|_| row.parent != LocalId::QUARANTINE) else { return false };
-    if seen.xattrs.has_long_lists() {
-        // The comparison raises the alarm.
+    if row.parent == LocalId::QUARANTINE {
+        // A replaced file still has to go into the history, or back into the folder.
         return false;
     }
-    let (attributes, Some(body)) = (seen.attributes(), seen.body) else { return false };
+    // Without `seen`, the file is gone from the disk.
+    let Some(seen) = row.seen else { return false };
+    if seen.xattrs.has_long_lists() {
+        // An ACL that is too long for the log equals the log's placeholder for it. But it needs an alarm, which only
+        // the full comparison raises.
+        return false;
+    }
+    let attributes = seen.attributes();
+    // Without a body, the content has yet to be read.
+    let Some(body) = seen.body else { return false };
     let actual = View { body, attributes, place: Place { parent, name: row.name } };
     reconcile(Some(&agreed_version(record, rule)), row.base.as_ref(), Some(&actual))
         == Decision::Nothing

@@ -1,6 +1,10 @@
-//! The file of a patch: a header, and frames of up to 64 blocks in any order. See docs/internals/format.md.
+//! The file of a patch, which has the blocks in which a version of a large file differs from its former one.
 //!
-//! A frame lists the leaves of its blocks before their bytes, so a tree is read without those.
+//! It is a header, and *frames* of up to 64 blocks in any order; `docs/internals/format.md` draws it. A frame lists the
+//! *leaves* of its blocks (a hash and a quick checksum each) before their bytes, so the tree of a version is read
+//! without those. Blocks of zeros have a leaf but no bytes.
+//!
+//! A patch may come from a peer or a damaged disk, so each number is checked before memory is allocated for it.
 
 use pickbox_fs::File;
 use pickbox_types::block_tree::{BLOCK_BYTES, Block};
@@ -16,6 +20,7 @@ const HEADER_BYTES: usize = 96;
 const FRAME_BLOCKS_MAX: usize = 64;
 const FRAME_HEAD_BYTES: usize = 8;
 const ENTRY_BYTES: usize = 52;
+/// In a header, the former version of a patch that begins from an empty file.
 const NOTHING: ContentId = ContentId([0; 32]);
 
 // All fields are arrays of bytes, which postcard writes as they are. Numbers are little-endian.
@@ -25,14 +30,17 @@ struct StoredHeader {
     former: ContentId,
     version: ContentId,
     size: [u8; 8],
+    /// The length of the patch, so that one which is cut off between two frames does not pass as complete.
     length: [u8; 8],
     nonce: [u8; 8],
 }
 
+/// The number of blocks in a frame, and the length of their bytes.
 type StoredHead = ([u8; 4], [u8; 4]);
+/// The number, the hash and the checksum of a block.
 type StoredEntry = ([u8; 4], [u8; 32], [u8; 16]);
 
-/// Where the bytes of a patch are.
+/// Where the bytes of a patch are: in a file, or in memory for the fuzzer.
 pub(crate) trait Bytes {
     fn fill(&self, buffer: &mut [u8], offset: u64) -> Result<(), PatchError>;
 }
@@ -45,9 +53,9 @@ impl Bytes for File {
 
 impl Bytes for &[u8] {
     fn fill(&self, buffer: &mut [u8], offset: u64) -> Result<(), PatchError> {
-        let rest = usize::try_from(offset).ok().and_then(|it| self.get(it..));
+        let rest = usize::try_from(offset).ok().and_then(|start| self.get(start..));
         buffer.copy_from_slice(
-            rest.and_then(|it| it.get(..buffer.len())).ok_or(PatchError::Damaged)?,
+            rest.and_then(|rest| rest.get(..buffer.len())).ok_or(PatchError::Damaged)?,
         );
         Ok(())
     }
@@ -109,21 +117,26 @@ impl<'a, B: Bytes> PatchReader<'a, B> {
         let StoredHeader { magic, former, version, size, length, .. } = decode(&head)?;
         let size = u64::from_le_bytes(size);
         let length = u64::from_le_bytes(length);
+        // A patched version is always named by a tree. The size decides how much memory that tree takes.
         if magic != MAGIC || !version.is_tree() || size > PATCHED_BYTES_MAX {
             return Err(PatchError::Damaged);
         }
-        let header = Header { former: Some(former).filter(|it| *it != NOTHING), version, size };
+        let header =
+            Header { former: Some(former).filter(|former| *former != NOTHING), version, size };
         Ok(Self { bytes, header, offset: wide(HEADER_BYTES), length })
     }
 
+    /// Reads the leaves of the next frame, and skips its bytes. `None` at the end of the patch.
     pub(super) fn next_frame(&mut self) -> Result<Option<Frame>, PatchError> {
         if self.offset == self.length {
             return Ok(None);
         }
         let mut head = [0; FRAME_HEAD_BYTES];
         self.bytes.fill(&mut head, self.offset)?;
-        let (count, data_bytes) =
-            decode::<StoredHead>(&head).map(|it| (number(it.0), number(it.1)))?;
+        let (count, data_bytes) = decode::<StoredHead>(&head)?;
+        let count = number(count);
+        let data_bytes = number(data_bytes);
+        // A writer makes no empty frame, and stores blocks as they are if compression does not shorten them.
         if !(1..=FRAME_BLOCKS_MAX).contains(&count) || data_bytes > count * BLOCK_BYTES {
             return Err(PatchError::Damaged);
         }
@@ -131,8 +144,12 @@ impl<'a, B: Bytes> PatchReader<'a, B> {
         self.bytes.fill(&mut list, self.offset + wide(FRAME_HEAD_BYTES))?;
         let entry = |bytes| {
             let (block, hash, sum) = decode::<StoredEntry>(bytes)?;
-            let entry = (number(block), Leaf { hash, sum: u128::from_le_bytes(sum) });
-            (entry.0 < blocks_in(self.header.size)).then_some(entry).ok_or(PatchError::Damaged)
+            let block = number(block);
+            // A block beyond the size of the version would be written outside its file.
+            if block >= blocks_in(self.header.size) {
+                return Err(PatchError::Damaged);
+            }
+            Ok((block, Leaf { hash, sum: u128::from_le_bytes(sum) }))
         };
         let entries = list.chunks(ENTRY_BYTES).map(entry).collect::<Result<_, _>>()?;
         let data_at = self.offset + wide(FRAME_HEAD_BYTES + list.len());
@@ -150,6 +167,7 @@ impl<'a, B: Bytes> PatchReader<'a, B> {
         let mut data = vec![0; frame.data_bytes];
         self.bytes.fill(&mut data, frame.data_at)?;
         let plain_bytes = filled.clone().count() * BLOCK_BYTES;
+        // There is no flag for compression: the length tells.
         if data.len() != plain_bytes {
             let packed = std::mem::replace(&mut data, vec![0; plain_bytes]);
             if !inflate(&packed, &mut data) {
@@ -207,7 +225,10 @@ impl<'a> PatchWriter<'a> {
         Ok(())
     }
 
-    /// The `nonce` keeps two patches from being one content for the transfers, which may be using both for different ends.
+    /// Writes the last frame, and then the header, whose version and length are known only now.
+    ///
+    /// The `nonce` makes the bytes unique. Transfers go by hash, so two equal patches would be one content to them,
+    /// although they may be using both for different ends.
     pub(super) fn finish(mut self, header: Header, nonce: u64) -> Result<(), PatchError> {
         if !self.entries.is_empty() {
             self.end_frame()?;

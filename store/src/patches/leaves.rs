@@ -1,8 +1,8 @@
-//! The leaves of one group of a tree, in memory that is used again.
+//! A pool for the hashes of the blocks (*leaves*) of patched files, which are allocated in *groups* of a fixed size.
 //!
-//! Each version replaces some groups of its file, on a thread of its own. glibc gives threads separate heaps, and memory that
-//! is freed in one serves no other. If groups came from there, they would wander through all those heaps, and each heap would
-//! keep the size of its largest share.
+//! Each version replaces some groups of its file, on a thread of its own. glibc gives threads separate heaps, and
+//! memory that is freed in one serves no other. If groups came from there, they would wander through all those heaps,
+//! and each heap would keep the size of its largest share.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -17,6 +17,7 @@ const SPARES_PER_USED: usize = 2;
 /// The memory of all groups.
 #[derive(Default)]
 struct Pool {
+    /// The number of groups that are in use.
     used: usize,
     spares: Vec<Vec<Leaf>>,
 }
@@ -37,6 +38,7 @@ impl Pool {
     fn give_back(&mut self, memory: Vec<Leaf>) {
         self.used -= 1;
         self.spares.push(memory);
+        // The limit follows the use, so the pool shrinks with the trees, and is empty after the last one.
         self.spares.truncate(SPARES_PER_USED * self.used);
     }
 }

@@ -1,4 +1,11 @@
-//! Carries out the [thinning](super::thinning) of the store. A merged patch is durable before those that it replaces go.
+//! Removes the versions of patched files that [thinning](super::thinning) does not keep.
+//!
+//! A version is stored as the blocks in which it differs from its *former* one, so its successors need its patch.
+//! Before it can go, each of them is *merged*: it gets a new patch from an earlier version that stays. A merged patch
+//! is durable before those that it replaces go, so a crash loses no version.
+//!
+//! Other threads use the store meanwhile, and its lock is not held during I/O. So each step checks again what the plan
+//! assumed. A version is *broken* if a patch in its chain is damaged or missing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +19,7 @@ use super::format::Header;
 use super::thinning::{Candidate, Need, plan};
 use super::{PatchError, PatchStore, Summary};
 
-/// A chain with a damaged patch waits for its repair so long after its last version came.
+/// Broken versions wait for a peer's repair until the newest of them is so old.
 const REPAIR_WAIT: Duration = Duration::from_hours(1);
 
 impl PatchStore {
@@ -30,19 +37,22 @@ impl PatchStore {
         let candidates = self.candidates(&needs, now);
         let plan = plan(&candidates, now, room);
         for (version, onto) in plan.merges {
+            // After a failure the version still builds on its former one, which `remove` therefore keeps.
             if let Err(error) = self.merge(version, onto) {
                 log::warn!("event=merge_failed version={version} error=\"{error}\"");
             }
         }
+        // A version that has come again since the plan was made has a newer time, and must stay.
         let is_unchanged = |version: &ContentId, needed| {
-            candidates.get(version).is_some_and(|it| it.needed == needed)
+            candidates.get(version).is_some_and(|candidate| candidate.needed == needed)
         };
         self.remove(&plan.removals, is_unchanged);
         self.remove_broken(now);
         Ok(plan.optional)
     }
 
-    /// The versions that can be read. Only those that are required keep their trees in memory.
+    /// The versions that can be read, with what the plan has to know of them. It also drops the trees of those that are
+    /// neither required nor new from memory.
     fn candidates(
         &self,
         needs: &BTreeMap<ContentId, Need>,
@@ -52,12 +62,15 @@ impl PatchStore {
         let mut candidates = BTreeMap::new();
         let state = &mut *guard;
         for (version, stored) in
-            state.versions.iter_mut().filter(|(it, _)| !state.broken.contains(it))
+            state.versions.iter_mut().filter(|(version, _)| !state.broken.contains(version))
         {
             let need = match needs.get(version) {
+                // A job or a peer is reading it, or a cut with it is on its way to the log. Even forgetting waits for
+                // that.
                 _ if stored.is_open() => Need::Required,
                 _ if stored.is_forgotten => Need::Forgotten,
                 Some(need) => *need,
+                // It has come after the needs were collected.
                 None => Need::Required,
             };
             if need == Need::Required {
@@ -78,18 +91,18 @@ impl PatchStore {
     fn merge(&self, version: ContentId, onto: Option<ContentId>) -> Result<(), PatchError> {
         let scratch = self.scratch(&self.dir()?);
         let file = scratch.create()?;
-        self.write_patch(
-            (&scratch.dir, &file),
-            &Summary { basis: onto, sums: Vec::new() },
-            version,
-        )?;
-        let added = self.state().versions.get(&version).map(|it| it.added).unwrap_or_default();
+        self.write_patch(&scratch.dir, &file, &Summary { basis: onto, sums: Vec::new() }, version)?;
+        // A start takes the age of a version from the time of its file, and a merge must not make it young again.
+        let added =
+            self.state().versions.get(&version).map(|stored| stored.added).unwrap_or_default();
         file.set_mtime(Time { secs: added.as_secs().try_into().unwrap_or(0), nanos: 0 })?;
         let mut patch =
-            Arc::new(self.store_file((&scratch.dir, &scratch.name), Header::read(&file)?)?);
+            Arc::new(self.store_file(&scratch.dir, &scratch.name, Header::read(&file)?)?);
         let mut state = self.state();
-        let are_sound = onto.into_iter().chain([version]).all(|it| state.is_sound(it));
-        if let Some(stored) = state.versions.get_mut(&version).filter(|_| are_sound) {
+        // Either version may have been found damaged meanwhile. Then it is the new patch that is retired, not the old
+        // one.
+        let are_sound = onto.into_iter().chain([version]).all(|version| state.is_sound(version));
+        if are_sound && let Some(stored) = state.versions.get_mut(&version) {
             std::mem::swap(&mut stored.patch, &mut patch);
             stored.former = onto;
         }
@@ -104,31 +117,36 @@ impl PatchStore {
         let mut removed = Vec::new();
         let mut successors = state.successors();
         for version in versions {
+            // A successor needs this patch: its merge has failed, or it is new.
             let is_free = successors.get(&Some(*version)).is_none_or(Vec::is_empty)
-                && state
-                    .versions
-                    .get(version)
-                    .is_some_and(|it| !it.is_open() && is_unchanged(version, it.needed));
+                && state.versions.get(version).is_some_and(|stored| {
+                    !stored.is_open() && is_unchanged(version, stored.needed)
+                });
             if is_free && let Some(stored) = state.versions.remove(version) {
-                successors.entry(stored.former).or_default().retain(|it| it != version);
+                successors
+                    .entry(stored.former)
+                    .or_default()
+                    .retain(|successor| successor != version);
                 state.trees.remove(version);
                 stored.patch.retire();
                 removed.push(stored);
             }
         }
-        // The files go after the lock.
+        // `removed` is dropped after this, so that no other thread waits for the lock while files are deleted.
         drop(state);
     }
 
-    /// Gives up the broken versions once they have waited in vain, or as soon as one of them is forgotten.
+    /// Gives up all broken versions once they have waited in vain for a repair. If one of them is forgotten they go at
+    /// once: its bytes have to go, and a broken chain cannot be merged to keep the others.
     fn remove_broken(&self, now: Duration) {
         let mut state = self.state();
-        let mut broken = state.broken.iter().filter_map(|it| state.versions.get(it));
-        if broken.clone().any(|it| it.is_forgotten) || broken.all(|it| it.added + REPAIR_WAIT < now)
+        let mut broken = state.broken.iter().filter_map(|version| state.versions.get(version));
+        if broken.clone().any(|stored| stored.is_forgotten)
+            || broken.all(|stored| stored.added + REPAIR_WAIT < now)
         {
             for version in std::mem::take(&mut state.broken) {
                 state.trees.remove(&version);
-                state.versions.remove(&version).inspect(|it| it.patch.retire());
+                state.versions.remove(&version).inspect(|stored| stored.patch.retire());
             }
         }
     }

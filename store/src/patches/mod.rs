@@ -1,14 +1,20 @@
 //! Versions of large files that change in place, whose cost follows the change.
 //!
-//! Such a version is named by its [tree](pickbox_types::block_tree). A *patch* has the blocks in which a version differs
-//! from its *former* one. Each host keeps the patches that it has sent or received, and they are its history of the file:
-//! a version is a chain of patches that begins with one from nothing. No stored patch is ever changed.
+//! Such a version is named by its [tree](pickbox_types::block_tree). A *patch* has the blocks in which a version
+//! differs from its *former* one. Each host keeps the patches that it has sent or received, and they are its history of
+//! the file: a version is a chain of patches that begins with one from nothing. No stored patch is ever changed.
 //!
-//! `docs/internals/decisions/patches.md` gives the reasons. The modules, beginning with those that do no I/O:
+//! `docs/internals/decisions/patches.md` gives the reasons. The files, beginning with those that do no I/O:
 //!
-//! - `tree`: the hashes of a version. `summary`: what a host tells another one of a version. `thinning`: what is kept.
+//! - `tree`: the hashes of the blocks of a version.
+//! - `leaves`: the memory for those hashes.
+//! - `summary`: what a host tells a peer of a version, to get only the blocks that it lacks.
+//! - `thinning`: decides which versions are kept.
 //! - `format`: the file of a patch.
-//! - `store`: the patches of this host. `adding`, `reading` and `merging` do the work on them.
+//! - `store`: the patches of this host.
+//! - `adding`: how versions come into the store.
+//! - `reading`: how they get into files of the folder, and to peers.
+//! - `merging`: removes versions, and merges their patches into those of their successors.
 
 mod adding;
 mod format;
@@ -44,9 +50,9 @@ pub const PATCHED_BYTES_MAX: u64 = 32 << 30;
 /// Why work on patches has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PatchError {
-    /// This host does not have a version that it takes.
+    /// This host lacks a version that the work needs, or cannot read it.
     Lacking,
-    /// A patch is not what it claims to be.
+    /// A patch is not what it claims to be. A stored one is then replaced by a peer's.
     Damaged,
     /// A file of the folder has changed meanwhile.
     Changed,
@@ -61,7 +67,8 @@ impl PatchError {
         matches!(self, Self::Disk(Errno::NOSPC | Errno::DQUOT))
     }
 
-    /// The same error for a read of a patch, which is damaged if it is short or the disk has lost its bytes.
+    /// Converts an error from reading a patch. Stored patches never change, so one that is short, missing or unreadable
+    /// on the disk is damaged, and has to be repaired. Other errors may pass, and do not condemn it.
     fn of_patch(error: impl Into<Self>) -> Self {
         match error.into() {
             Self::Changed | Self::Disk(Errno::NOENT) => Self::Damaged,
@@ -96,6 +103,7 @@ impl From<FolderError> for PatchError {
 
 impl From<io::Error> for PatchError {
     fn from(error: io::Error) -> Self {
+        // The file has shrunk since its size was read.
         if error.kind() == io::ErrorKind::UnexpectedEof {
             return Self::Changed;
         }

@@ -1,4 +1,9 @@
-//! How versions leave the store: into files of the folder, and as patches for other hosts. Each block is checked on its way.
+//! How versions leave the store of patches: into files of the folder, and as patches for other hosts. Each block is
+//! checked on its way, so that damage on this disk does not spread.
+//!
+//! A *patch* has the blocks in which a version differs from its *former* one, and a version's *chain* is its patches
+//! back to one from nothing, the newest first. Its `Tree` has a `Leaf` (a hash and a quick checksum) for each block,
+//! and the root of the tree is the version's name.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +19,8 @@ use super::tree::{BlockNumber, Leaf, blocks_in, offset_of};
 use super::{PatchError, PatchStore, Summary, Tree};
 use crate::contents::live_file::slice_of;
 
-/// The blocks of a file that are compared with the tree whenever it is patched. A scrub cannot finish a busy file.
+/// So many further blocks of a file are compared with the tree whenever it is patched, and repaired if they differ. This
+/// stands in for the scrub, which cannot finish a busy file.
 const CHECKED_BLOCKS: usize = 16;
 /// Adjacent blocks are written together, up to so many bytes.
 const RUN_BYTES_MAX: usize = 256 * 1024;
@@ -37,6 +43,7 @@ impl BlockWriter<'_> {
         Ok(())
     }
 
+    /// Writes the collected blocks. The last block of the file is cut to its size, since it was filled with zeros.
     fn flush(&mut self) -> Result<(), PatchError> {
         let offset = offset_of(self.first);
         self.file
@@ -47,7 +54,7 @@ impl BlockWriter<'_> {
 }
 
 impl PatchStore {
-    /// The tree of a version that is about to get a successor.
+    /// The tree of a version that is about to get a successor, and is therefore kept in memory.
     pub(crate) fn tree(&self, version: ContentId) -> Result<Arc<Tree>, PatchError> {
         let tree = self.load(&self.chain(version)?)?;
         self.state().cache(version, tree.clone());
@@ -72,7 +79,10 @@ impl PatchStore {
                 Some((its, tree)) if its == *version => Some(tree),
                 _ => state.trees.get(version),
             };
-            chain.iter().enumerate().find_map(|(at, (it, _))| Some((at, in_memory(it)?.clone())))
+            chain
+                .iter()
+                .enumerate()
+                .find_map(|(at, (version, _))| Some((at, in_memory(version)?.clone())))
         };
         let (count, mut tree) = cached.unwrap_or((chain.len(), Arc::default()));
         let links = chain.get(..count).unwrap_or_default();
@@ -82,6 +92,7 @@ impl PatchStore {
                 .iter()
                 .rev()
                 .try_for_each(|link| self.read_patch(link, |file| follow(&mut tree, file)))?;
+            // Computing a root takes time, so at first only the last one is checked.
             if tree.id() != *version {
                 // Only the root after each patch tells which one has a wrong leaf.
                 tree = start;
@@ -104,8 +115,9 @@ impl PatchStore {
         numbers: Vec<BlockNumber>,
         mut visit: impl FnMut(BlockNumber, Leaf, &Block) -> Result<(), PatchError>,
     ) -> Result<(), PatchError> {
+        // Blocks of zeros are stored in no patch.
         let (zeros, mut wanted): (BTreeSet<_>, BTreeSet<_>) =
-            numbers.into_iter().partition(|it| tree.leaf(*it) == Leaf::ZEROS);
+            numbers.into_iter().partition(|number| tree.leaf(*number) == Leaf::ZEROS);
         zeros.into_iter().try_for_each(|number| visit(number, Leaf::ZEROS, &[0; BLOCK_BYTES]))?;
         for link in chain {
             if wanted.is_empty() {
@@ -116,11 +128,13 @@ impl PatchStore {
                 while !wanted.is_empty()
                     && let Some(frame) = reader.next_frame()?
                 {
+                    // A patch may have an outdated state of a block. Only one with the leaf of the wanted version
+                    // counts, and a frame without any such block is not even decompressed.
                     let is_its = |number, leaf| tree.leaf(number) == leaf;
                     if frame
                         .entries
                         .iter()
-                        .any(|(it, leaf)| wanted.contains(it) && is_its(*it, *leaf))
+                        .any(|(number, leaf)| wanted.contains(number) && is_its(*number, *leaf))
                     {
                         reader.each_block(&frame, |number, leaf, block| {
                             let is_wanted = is_its(number, leaf) && wanted.remove(&number);
@@ -134,7 +148,9 @@ impl PatchStore {
         if wanted.is_empty() {
             return Ok(());
         }
-        // A leaf has changed since the tree was read.
+        // No patch has a block that the tree names, so a leaf on the disk has changed since the tree was read. The
+        // checks find and mark the damaged patch. If they do not, the newest is marked, so that the version is fetched
+        // again.
         chain.iter().try_for_each(|(version, _)| self.check(*version).map(drop))?;
         chain.iter().take(1).for_each(|(version, patch)| self.note_damage(*version, patch));
         Err(PatchError::Damaged)
@@ -146,18 +162,21 @@ impl PatchStore {
     /// After an error, the file may have blocks of both.
     pub fn write_version(
         &self,
-        (dir, file): (&Dir, &File),
+        dir: &Dir,
+        file: &File,
         from: Option<ContentId>,
         to: ContentId,
     ) -> Result<(), PatchError> {
-        let former = from.map_or(Ok(Arc::default()), |it| self.load(&self.chain(it)?))?;
+        let former = from.map_or(Ok(Arc::default()), |from| self.load(&self.chain(from)?))?;
         let chain = self.chain(to)?;
         let tree = self.load(&chain)?;
         let mut numbers = tree.differing(&former);
+        // Even an overwrite can need new blocks, in a hole or a clone. Failing now leaves the file whole.
         require_room(dir, offset_of(numbers.len()))?;
         if file.stat()?.size != tree.size() {
             file.resize(tree.size())?;
         }
+        // The other blocks are taken on trust, except for a sample. An empty file has none that could be corrupt.
         if from.is_some() {
             numbers.extend(differing_sample(file, &tree, to));
         }
@@ -166,14 +185,16 @@ impl PatchStore {
         writer.flush()
     }
 
-    /// The summary of a version for a peer that has a `wanted` one of this size.
+    /// Checksums of the version `basis`, which this host has. A peer that has the version `wanted`, of `size` bytes,
+    /// can tell from them which blocks to send.
     ///
     /// # Errors
     /// If the basis cannot be read.
     pub fn summary(
         &self,
         basis: ContentId,
-        (wanted, size): (ContentId, u64),
+        wanted: ContentId,
+        size: u64,
     ) -> Result<Summary, PatchError> {
         Ok(Summary::of(&*self.tree(basis)?, wanted, blocks_in(size)))
     }
@@ -184,19 +205,22 @@ impl PatchStore {
     /// If the version cannot be read, or the disk refuses.
     pub fn write_patch(
         &self,
-        (dir, file): (&Dir, &File),
+        dir: &Dir,
+        file: &File,
         summary: &Summary,
         version: ContentId,
     ) -> Result<(), PatchError> {
         let chain = self.chain(version)?;
-        let basis = summary.basis.map(|it| self.load(&self.chain(it)?));
-        let sound_basis = basis.as_ref().and_then(|it| it.as_ref().ok());
+        let basis = summary.basis.map(|basis| self.load(&self.chain(basis)?));
+        let sound_basis = basis.as_ref().and_then(|loaded| loaded.as_ref().ok());
         let tree = self.load_beside(&chain, summary.basis.zip(sound_basis))?;
         let numbers = match basis {
             None => tree.differing(&Tree::default()),
             Some(Ok(basis)) => tree.differing(&basis),
+            // This host cannot read the peer's basis, so the peer's checksums have to tell, which may send more blocks.
             Some(Err(_)) => summary.lacking(&tree),
         };
+        // Blocks are compressed, so the patch takes about as much as the whole chain at most.
         let stored = chain.iter().map(|(_, patch)| patch.bytes).sum();
         require_room(dir, offset_of(numbers.len()).min(stored))?;
         let mut writer = PatchWriter::new(file);
@@ -206,8 +230,10 @@ impl PatchStore {
         writer.finish(Header { former: summary.basis, version, size: tree.size() }, self.nonce())
     }
 
-    /// Whether a file has nothing but what interrupted patches from `former` to `later` versions can leave: the size of one
-    /// of them, and in each block the bytes of one of them.
+    /// Whether a file has nothing but what interrupted writes from the `former` version to `later` ones can leave: the
+    /// size of one of them, and in each block the bytes of one of them.
+    ///
+    /// Such a file can simply be replaced. Any other bytes are a user's edit, which has to be set aside first.
     pub(crate) fn is_mixture(
         &self,
         file: &File,
@@ -219,7 +245,8 @@ impl PatchStore {
         let mut sizes = vec![tree.size()];
         let mut written = BTreeSet::new();
         for version in later {
-            let link = self.state().versions.get(version).map(|it| (*version, it.patch.clone()));
+            let link =
+                self.state().versions.get(version).map(|stored| (*version, stored.patch.clone()));
             self.read_patch(&link.ok_or(PatchError::Lacking)?, |patch| {
                 let mut reader = PatchReader::open(patch)?;
                 sizes.push(reader.header.size);
@@ -232,16 +259,21 @@ impl PatchStore {
         let shortest = sizes.iter().copied().min().unwrap_or_default();
         let judged = each_block(file, size, |number, block| {
             let mut sums = written.range((number, 0)..=(number, u128::MAX));
-            let is_known = tree.leaf(number).matches(block)
-                || sums.any(|(_, sum)| Leaf { sum: *sum, ..Leaf::ZEROS }.matches(block))
-                // A change of the size comes first, and cuts such a block short or fills it with zeros.
-                || offset_of(number + 1) > shortest
-                    && !later.is_empty()
-                    && (Leaf::ZEROS.matches(block)
-                        || number + 1 == blocks_in(size) && size < tree.size());
-            if is_known { Ok(()) } else { Err(PatchError::Changed) }
+            let is_of_a_version = tree.leaf(number).matches(block)
+                || sums.any(|(_, sum)| Leaf { sum: *sum, ..Leaf::ZEROS }.matches(block));
+            // A write changes the size first. So a block that reaches beyond the shortest version may be all zeros
+            // still, or be a block of the former version that is cut short. Without a later version, nothing was
+            // resized.
+            let may_be_resized = offset_of(number + 1) > shortest && !later.is_empty();
+            let is_cut_short = number + 1 == blocks_in(size) && size < tree.size();
+            if is_of_a_version || (may_be_resized && (Leaf::ZEROS.matches(block) || is_cut_short)) {
+                Ok(())
+            } else {
+                Err(PatchError::Changed)
+            }
         });
         match judged {
+            // A block is of no version, or the file has shrunk meanwhile.
             Err(PatchError::Changed) => Ok(false),
             other => other.map(|()| sizes.contains(&size)),
         }
@@ -259,6 +291,7 @@ impl PatchStore {
         };
         self.read_patch(&link, |file| {
             let mut reader = PatchReader::open(file)?;
+            // The store knows both versions only from the name of the file.
             if (reader.header.version, reader.header.former) != (version, former) {
                 return Err(PatchError::Damaged);
             }
@@ -271,18 +304,20 @@ impl PatchStore {
         })
     }
 
-    /// Computes the tree of each version from the patches on the disk, which finds wrong numbers of blocks and wrong sizes.
+    /// Computes the tree of each version from the patches on the disk, and notes those as damaged that give a wrong
+    /// root. This finds wrong block numbers and sizes, which the hashes of the blocks do not cover.
     pub fn check_trees(&self) {
         let mut successors = self.state().successors();
         let mut next = vec![(None, Arc::<Tree>::default())];
         while let Some((former, start)) = next.pop() {
             for version in successors.remove(&former).unwrap_or_default() {
+                // A merge may have given the version another former one since the list was made. It is not damaged then.
                 let link = self
                     .state()
                     .versions
                     .get(&version)
-                    .filter(|it| it.former == former)
-                    .map(|it| (version, it.patch.clone()));
+                    .filter(|stored| stored.former == former)
+                    .map(|stored| (version, stored.patch.clone()));
                 let mut tree = start.clone();
                 let is_sound = link.is_some_and(|link| {
                     let read = self.read_patch(&link, |file| {
@@ -291,7 +326,10 @@ impl PatchStore {
                     });
                     read.is_ok()
                 });
-                next.extend(is_sound.then_some((Some(version), tree)));
+                // The successors of a damaged patch would fail too, through no fault of their own.
+                if is_sound {
+                    next.push((Some(version), tree));
+                }
             }
         }
     }
@@ -308,7 +346,8 @@ fn follow(tree: &mut Arc<Tree>, file: &File) -> Result<(), PatchError> {
     Ok(())
 }
 
-/// Among a few blocks that the version chooses, those in which a file differs from the tree or cannot be read.
+/// Among a few adjacent blocks, those in which a file differs from the tree or cannot be read. The version's hash
+/// chooses them, so that the samples cover the whole file over time.
 fn differing_sample(file: &File, tree: &Tree, version: ContentId) -> Vec<BlockNumber> {
     let drawn = usize::from_le_bytes(version.0.first_chunk().copied().unwrap_or_default());
     let first =

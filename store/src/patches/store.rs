@@ -1,6 +1,11 @@
 //! The patches of this host: one file for each version, named `VERSION.FORMER.SERIAL`, in a directory of the history.
 //!
-//! Several threads call it. The lock is never held while a patch is read or written.
+//! A *patch* has the blocks in which a version of a large file differs from its *former* one. So a version can be read
+//! only through its whole *chain* of patches, back to one from nothing. It is *sound* if all of those are here and none
+//! is known to be damaged, and *broken* otherwise. The names alone describe all chains, so a start reads no patch.
+//!
+//! Several threads call the store. The lock is never held while a patch is read or written. So a patch that is replaced
+//! or removed is only *retired*, and its file stays until its last reader is done.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -24,8 +29,9 @@ const NOTHING: &str = "-";
 #[derive(Debug)]
 pub struct PatchStore {
     pub(super) history: Dir,
-    /// It is made for the first patch, since former releases do not know it.
+    /// The directory of the patches. It is made only for the first one, since former releases do not know it.
     dir: OnceLock<Arc<Dir>>,
+    /// Makes names unique, and tells the later of two patches for one version.
     serial: AtomicU64,
     state: Mutex<State>,
 }
@@ -35,7 +41,8 @@ pub(super) struct State {
     pub(super) versions: BTreeMap<ContentId, Stored>,
     /// The versions whose chain has a damaged patch, or lacks one.
     pub(super) broken: BTreeSet<ContentId>,
-    /// The newest trees of each file.
+    /// The trees (the hashes of all blocks) of the newest versions of each file, so that no chain has to be read for
+    /// them.
     pub(super) trees: BTreeMap<ContentId, Arc<Tree>>,
     /// One entry for each of the next looks that miss a version.
     #[cfg(test)]
@@ -47,12 +54,15 @@ pub(super) struct State {
 pub(super) struct Stored {
     pub(super) patch: Arc<PatchFile>,
     pub(super) former: Option<ContentId>,
-    /// When it came, and when it was last known to be needed, since 1970.
+    /// When it came, since 1970.
     pub(super) added: Duration,
+    /// When it was last known to be needed, since 1970.
     pub(super) needed: Duration,
+    /// Each [`OpenVersion`] has a clone of this.
     openers: Arc<()>,
+    /// Whether its own patch has failed a check.
     pub(super) is_damaged: bool,
-    /// Its bytes have to go, as far as no other version has them.
+    /// Whether a person has asked to forget it. Its bytes have to go, as far as no other version has them.
     pub(super) is_forgotten: bool,
 }
 
@@ -105,7 +115,7 @@ impl PatchFile {
 
 impl Drop for PatchFile {
     fn drop(&mut self) {
-        // If it stays, a later run finds that nothing needs it.
+        // If the unlink fails, a later run finds that nothing needs the file.
         if *self.is_retired.get_mut() {
             _ = self.dir.unlink(&self.name);
         }
@@ -134,6 +144,7 @@ impl Drop for Scratch {
 /// The patches of a version, the newest first, each with the version that it leads to.
 pub(super) type Chain = Vec<(ContentId, Arc<PatchFile>)>;
 
+/// The serial number, the version and the former version in the name of a patch.
 fn parse(name: &Name) -> Option<(u64, ContentId, Option<ContentId>)> {
     let [version, former, serial] =
         *str::from_utf8(name.as_bytes()).ok()?.split('.').collect::<Vec<_>>()
@@ -158,13 +169,14 @@ impl State {
         successors
     }
 
+    /// Finds the broken versions anew: all that cannot be reached from nothing through undamaged patches.
     pub(super) fn find_broken(&mut self) {
         let mut successors = self.successors();
         let mut next = vec![None];
         self.broken = self.versions.keys().copied().collect();
         while let Some(former) = next.pop() {
             for version in successors.remove(&former).unwrap_or_default() {
-                if self.versions.get(&version).is_some_and(|it| !it.is_damaged) {
+                if self.versions.get(&version).is_some_and(|stored| !stored.is_damaged) {
                     self.broken.remove(&version);
                     next.push(Some(version));
                 }
@@ -176,10 +188,11 @@ impl State {
         self.versions.get(&version)?.former
     }
 
-    /// A standby still needs the tree of the version in its folder, which may be two behind.
+    /// Keeps the tree of a version in memory, and drops that of the version three before it, since trees are large. A
+    /// standby still needs the tree of the version in its folder, which may be two behind.
     pub(super) fn cache(&mut self, version: ContentId, tree: Arc<Tree>) {
-        let outdated = std::iter::successors(Some(version), |it| self.former_of(*it)).nth(3);
-        outdated.and_then(|it| self.trees.remove(&it));
+        let outdated = std::iter::successors(Some(version), |later| self.former_of(*later)).nth(3);
+        outdated.and_then(|old| self.trees.remove(&old));
         self.trees.insert(version, tree);
     }
 }
@@ -202,6 +215,7 @@ impl PatchStore {
         for name in dir.names().known()?.unwrap_or_default() {
             match parse(&name) {
                 Some(parts) => files.push((parts, name)),
+                // A scratch file that was never finished. Any other unknown name is not ours to remove.
                 None if name.as_bytes().starts_with(b"t.") => dir.unlink(&name)?,
                 None => {}
             }
@@ -213,7 +227,8 @@ impl PatchStore {
             let added = Duration::from_secs(stat.mtime.secs.try_into().unwrap_or(0));
             let patch =
                 PatchFile { dir: dir.clone(), name, bytes: stat.size, is_retired: false.into() };
-            // The later of two patches was made to replace the other.
+            // The files are sorted by serial. The later of two patches for a version was made to replace the other, by a
+            // merge or a repair, and the run ended before that one was removed.
             if let Some(replaced) =
                 state.versions.insert(version, Stored::new(patch, former, added))
             {
@@ -232,6 +247,7 @@ impl PatchStore {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The directory of the patches, which is made durably at the first call.
     pub(super) fn dir(&self) -> Result<Arc<Dir>, PatchError> {
         if let Some(dir) = self.dir.get() {
             return Ok(dir.clone());
@@ -263,7 +279,8 @@ impl PatchStore {
         version.is_tree() && self.open_version(version).is_some()
     }
 
-    /// Keeps a version, if this host [has](Self::has) it.
+    /// Keeps a version from being removed, if it is sound. A forgotten one counts as absent, so that nothing new builds
+    /// on it.
     #[must_use]
     pub fn open_version(&self, version: ContentId) -> Option<OpenVersion> {
         #[cfg(test)]
@@ -271,7 +288,7 @@ impl PatchStore {
             return None;
         }
         let state = self.state();
-        let stored = state.versions.get(&version).filter(|it| !it.is_forgotten)?;
+        let stored = state.versions.get(&version).filter(|stored| !stored.is_forgotten)?;
         state.is_sound(version).then(|| OpenVersion { version, _count: stored.openers.clone() })
     }
 
@@ -303,38 +320,43 @@ impl PatchStore {
     #[must_use]
     pub fn held(&self) -> HistorySize {
         let state = self.state();
-        let sizes = state.versions.values().map(|it| HistorySize::one(it.patch.bytes));
+        let sizes = state.versions.values().map(|stored| HistorySize::one(stored.patch.bytes));
         sizes.fold(HistorySize::default(), HistorySize::plus)
     }
 
-    /// Has the bytes that only this version has removed by the next trim. Returns whether there is such a version.
+    /// Marks a version as forgotten, so that the next thinning removes the bytes that only it has. Returns whether it
+    /// is here.
     pub(crate) fn forget(&self, version: ContentId) -> bool {
-        self.state().versions.get_mut(&version).map(|it| it.is_forgotten = true).is_some()
+        self.state().versions.get_mut(&version).map(|stored| stored.is_forgotten = true).is_some()
     }
 
     /// Whether a forgotten version still has its patch.
     pub(crate) fn has_forgotten(&self) -> bool {
-        self.state().versions.values().any(|it| it.is_forgotten)
+        self.state().versions.values().any(|stored| stored.is_forgotten)
     }
 
-    /// The versions whose own patch is damaged, with their former ones if those can be read.
+    /// The versions to ask a peer for, each with its former one if that can be read. Only the first broken version of a
+    /// chain is listed, since its repair may make all later ones sound. Forgotten ones are not fetched again.
     pub(crate) fn damaged(&self) -> Vec<(ContentId, Option<ContentId>)> {
         let state = self.state();
         let first_of_chain = |version: &ContentId| {
-            let stored = state.versions.get(version).filter(|it| !it.is_forgotten)?;
-            let is_first = stored.former.is_none_or(|it| !state.broken.contains(&it));
-            is_first.then_some((*version, stored.former.filter(|it| state.is_sound(*it))))
+            let stored = state.versions.get(version).filter(|stored| !stored.is_forgotten)?;
+            let is_first = stored.former.is_none_or(|former| !state.broken.contains(&former));
+            is_first.then_some((*version, stored.former.filter(|former| state.is_sound(*former))))
         };
         state.broken.iter().filter_map(first_of_chain).collect()
     }
 
+    /// The patches of a sound version. Their files stay while the caller has the chain, even if a merge replaces them.
     pub(super) fn chain(&self, version: ContentId) -> Result<Chain, PatchError> {
         let state = self.state();
         if !state.is_sound(version) {
             return Err(PatchError::Lacking);
         }
-        let versions = std::iter::successors(Some(version), |it| state.former_of(*it));
-        Ok(versions.filter_map(|it| Some((it, state.versions.get(&it)?.patch.clone()))).collect())
+        let versions = std::iter::successors(Some(version), |later| state.former_of(*later));
+        Ok(versions
+            .filter_map(|version| Some((version, state.versions.get(&version)?.patch.clone())))
+            .collect())
     }
 
     /// Reads one patch of a chain, and notes if it is damaged.
@@ -350,10 +372,11 @@ impl PatchStore {
         result
     }
 
+    /// Marks a version as damaged, unless the patch that has failed was replaced while it was being read.
     pub(super) fn note_damage(&self, version: ContentId, patch: &Arc<PatchFile>) {
         let mut state = self.state();
         if let Some(stored) =
-            state.versions.get_mut(&version).filter(|it| Arc::ptr_eq(&it.patch, patch))
+            state.versions.get_mut(&version).filter(|stored| Arc::ptr_eq(&stored.patch, patch))
         {
             log::warn!("event=damaged_patch version={version}");
             stored.is_damaged = true;
@@ -361,15 +384,20 @@ impl PatchStore {
         }
     }
 
-    /// Gives a verified patch a durable name in the store.
+    /// Gives the verified patch `name` in `from` a durable name in the store. The caller keeps its own name for the
+    /// file.
+    ///
+    /// The bytes are synced before the name is made, because a start trusts the names. And the name is synced before
+    /// this returns, because the host then counts as holding the version.
     pub(super) fn store_file(
         &self,
-        (from, name): (&Dir, &Name),
+        from: &Dir,
+        name: &Name,
         header: Header,
     ) -> Result<PatchFile, PatchError> {
         let dir = self.dir()?;
         let file = from.open_read(name)?;
-        let former = header.former.map_or(NOTHING.to_owned(), |it| it.to_string());
+        let former = header.former.map_or(NOTHING.to_owned(), |former| former.to_string());
         let own = Name::made(format!("{}.{former}.{}", header.version, self.next_serial()));
         let bytes = file.stat()?.size;
         file.sync_data()?;
@@ -389,29 +417,36 @@ impl PatchStore {
     /// Adds the version of a verified patch, whose former version the caller has open.
     pub(super) fn insert(
         &self,
-        at: (&Dir, &Name),
+        dir: &Dir,
+        name: &Name,
         header: Header,
         tree: Tree,
     ) -> Result<OpenVersion, PatchError> {
         let version = header.version;
+        // A file can return to earlier bytes. The version then keeps its patch: a second one could make its chain a
+        // cycle.
         if let Some(opened) = self.renew(version) {
             self.state().cache(version, Arc::new(tree));
             return Ok(opened);
         }
         let mut stored =
-            Stored::new(self.store_file(at, header)?, header.former, self.history.wall());
+            Stored::new(self.store_file(dir, name, header)?, header.former, self.history.wall());
         let mut state = self.state();
+        // The lock was not held during the sync. Another thread may have added the version, or found the former one
+        // damaged.
         let is_in_vain =
-            state.is_sound(version) || header.former.is_some_and(|it| !state.is_sound(it));
+            state.is_sound(version) || header.former.is_some_and(|former| !state.is_sound(former));
         if is_in_vain {
             stored.patch.retire();
         } else {
+            // This is a repair. Whoever has the version open still keeps it, and its age stays the same.
             if let Some(broken) = state.versions.remove(&version) {
                 broken.patch.retire();
                 stored.openers = broken.openers.clone();
                 stored.added = broken.added;
             }
             state.versions.insert(version, stored);
+            // Its successors may be sound now.
             if !state.broken.is_empty() {
                 state.find_broken();
             }
@@ -421,11 +456,13 @@ impl PatchStore {
         self.renew(version).ok_or(PatchError::Lacking)
     }
 
-    /// Keeps a version that has come again.
+    /// Opens a sound version that has come again. It is needed anew, so it is neither old nor forgotten any more.
     pub(super) fn renew(&self, version: ContentId) -> Option<OpenVersion> {
         let mut state = self.state();
-        let is_sound = state.is_sound(version);
-        let stored = state.versions.get_mut(&version).filter(|_| is_sound)?;
+        if !state.is_sound(version) {
+            return None;
+        }
+        let stored = state.versions.get_mut(&version)?;
         stored.needed = self.history.wall();
         stored.is_forgotten = false;
         Some(OpenVersion { version, _count: stored.openers.clone() })

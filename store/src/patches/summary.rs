@@ -1,12 +1,16 @@
-//! What a host tells a peer about a version that the peer may not know, in one message. The peer then sends only the
-//! blocks that differ from it.
+//! Lets a host that lacks a version of a large file get only the blocks that it needs.
+//!
+//! The host has another version, the *basis*, which the peer may not know. So it sends checksums of the basis in one
+//! message, and the peer answers with a patch of the blocks that differ. A collision of checksums does no harm: the
+//! patch then gives the wrong root hash, and is refused.
 
 use pickbox_types::content_id::ContentId;
 use twox_hash::XxHash3_64;
 
 use super::tree::{BlockNumber, Tree};
 
-/// The most checksums. A file of over 256 MiB has one for each *span* of several blocks.
+/// The most checksums, so that they fit into one message. A file of over 256 MiB has one for each *span* of several
+/// blocks.
 const SUMS_MAX: usize = 65_536;
 
 /// A checksum of the leaves in each span of a version, the *basis*.
@@ -18,7 +22,8 @@ pub struct Summary {
     pub sums: Vec<u8>,
 }
 
-/// The spans of a version with so many blocks, with their checksums in `tree`. The seed keeps a collision from lasting.
+/// The spans of the `wanted` version, which has so many blocks, with their checksums in `tree`. That version is the
+/// seed, so a collision does not come back with the next one.
 fn spans(
     tree: &Tree,
     blocks: usize,
@@ -34,13 +39,14 @@ fn spans(
 }
 
 impl Summary {
-    /// That of a basis, for a wanted version of so many blocks.
+    /// The summary of a basis, divided into the spans of a wanted version of so many blocks, so that both hosts use the
+    /// same.
     pub(super) fn of(basis: &Tree, wanted: ContentId, blocks: usize) -> Self {
         let sums = spans(basis, blocks, wanted).flat_map(|(_, sum)| sum).collect();
         Self { basis: Some(basis.id()), sums }
     }
 
-    /// The blocks of the wanted version that the basis may lack.
+    /// The blocks of the wanted version that the basis may lack: all of each span whose checksum differs or is missing.
     pub(super) fn lacking(&self, wanted: &Tree) -> Vec<BlockNumber> {
         let mut told = self.sums.as_chunks().0.iter();
         spans(wanted, wanted.blocks(), wanted.id())

@@ -51,7 +51,7 @@ pub(crate) fn write_patch(
     file_with(dir, name, &[]);
     let changed = ChangedBlocks { former: store.open_version(former).unwrap(), size, numbers };
     store
-        .make(&changed, &file_with(dir, "t.draft.live", &blocks), (dir, &Name::new(name).unwrap()))
+        .make(&changed, &file_with(dir, "t.draft.live", &blocks), dir, &Name::new(name).unwrap())
         .unwrap()
 }
 
@@ -91,17 +91,17 @@ impl Host {
 
     fn read(&self, version: ContentId) -> Result<Vec<u8>, PatchError> {
         let file = file_with(&self.dir, "read", &[]);
-        self.store.write_version((&self.dir, &file), None, version).map(|()| bytes_of(&file))
+        self.store.write_version(&self.dir, &file, None, version).map(|()| bytes_of(&file))
     }
 
     fn accept(&self, patch: &[u8], version: ContentId) -> Result<OpenVersion, PatchError> {
         file_with(&self.dir, "received", patch);
-        self.store.accept((&self.dir, &Name::new("received").unwrap()), version)
+        self.store.accept(&self.dir, &Name::new("received").unwrap(), version)
     }
 
     fn patch_for(&self, summary: &Summary, version: ContentId) -> Vec<u8> {
         let file = file_with(&self.dir, "sent", &[]);
-        self.store.write_patch((&self.dir, &file), summary, version).unwrap();
+        self.store.write_patch(&self.dir, &file, summary, version).unwrap();
         bytes_of(&file)
     }
 
@@ -162,7 +162,7 @@ proptest! {
             let version = write_patch(&writer.store, (&writer.dir, "patch"), former, bytes).version;
             prop_assert_eq!(version, tree_id(bytes));
             standby.accept(&writer.fs.read("history/patch").unwrap(), version).unwrap();
-            standby.store.write_version((&standby.dir, &live), Some(former), version).unwrap();
+            standby.store.write_version(&standby.dir, &live, Some(former), version).unwrap();
             prop_assert!(bytes_of(&live) == *bytes);
             former = version;
         }
@@ -175,7 +175,7 @@ proptest! {
         let (peer, host, wanted) = (Host::new(), Host::new(), &all[all.len() - 1]);
         peer.write(&all);
         let basis = import(&host.store, &host.dir, &other[other.len() - 1]);
-        let summary = host.store.summary(basis, (tree_id(wanted), wanted.len().try_into().unwrap())).unwrap();
+        let summary = host.store.summary(basis, tree_id(wanted), wanted.len().try_into().unwrap()).unwrap();
         host.accept(&peer.patch_for(&summary, tree_id(wanted)), tree_id(wanted)).unwrap();
         prop_assert!(host.read(tree_id(wanted)).as_ref() == Ok(wanted));
     }
@@ -224,7 +224,7 @@ fn a_peer_that_does_not_know_the_basis_sends_only_the_blocks_that_differ() {
     peer.write(&all);
     let (basis, wanted) =
         (import(&host.store, &host.dir, &changed(&all[1], 30, 99)), tree_id(&all[3]));
-    let patch = peer.patch_for(&host.store.summary(basis, (wanted, 200_000)).unwrap(), wanted);
+    let patch = peer.patch_for(&host.store.summary(basis, wanted, 200_000).unwrap(), wanted);
     assert_eq!(reread_patch(&patch), Ok(3));
 }
 

@@ -1,7 +1,9 @@
-//! Which versions of patched files a host keeps, and which patches it merges for that.
+//! Which versions of patched files a host keeps, and which patches it merges for that. It only plans, and does no I/O.
 //!
-//! A version that goes leaves its blocks to its successors: their patches are written anew, from the nearest version that
-//! stays. That costs their length, so a large patch stays until those after it are worth it.
+//! A version is stored as a *patch*: the blocks in which it differs from its *former* one. So a version that goes
+//! leaves its blocks to its successors. Their patches are written anew, from the nearest version that stays, which is a
+//! *merge*. That costs their length, so a large patch stays until those after it are worth it. Otherwise the first
+//! patch, which has the whole file, would be rewritten each time that one small version expires.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -11,10 +13,11 @@ use pickbox_types::content_id::ContentId;
 use pickbox_types::interim::PERIOD_MS;
 use pickbox_types::thinning::HistorySize;
 
-/// Every version is kept for so long after its end, as room allows.
+/// Every version is kept for so long after it ceased to be current, as room allows, so that any recent cut can be
+/// restored.
 const DENSE: Duration = Duration::from_hours(1);
-/// Whatever the room, a version stays for so long after it was last needed. The committed index may not know yet that the
-/// log has named it.
+/// Whatever the room, a version stays for so long after it was last needed. The committed index may not know yet that
+/// the log has named it.
 const GRACE: Duration = Duration::from_mins(2);
 /// A merge may write so many times what the other patches in it take.
 const MERGED_FACTOR_MAX: u64 = 2;
@@ -24,10 +27,11 @@ const MERGED_FACTOR_MAX: u64 = 2;
 pub(crate) enum Need {
     /// It is current or on its way to the log, or a snapshot has it.
     Required,
-    /// A kept cut has it.
+    /// It belongs to one of the cuts that the history keeps. It stays as room allows.
     Cut,
+    /// Nothing names it. It stays only while it is recent.
     None,
-    /// It has to go, whatever that costs.
+    /// A person has asked to forget it. It has to go, whatever the merge costs.
     Forgotten,
 }
 
@@ -46,9 +50,9 @@ pub(super) struct Candidate {
 /// What is to be done, in this order.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Plan {
-    /// These versions get a patch from that one.
+    /// Each first version gets a patch from the second one, or from nothing.
     pub(super) merges: Vec<(ContentId, Option<ContentId>)>,
-    /// Successors come before their former versions.
+    /// Successors come before their former versions, so that no chain ever lacks a patch.
     pub(super) removals: Vec<ContentId>,
     /// About what the versions take that are kept only as room allows.
     pub(super) optional: HistorySize,
@@ -58,6 +62,7 @@ pub(super) struct Plan {
 struct Entry {
     version: ContentId,
     is: Candidate,
+    /// The position of its former version in the list.
     former: Option<usize>,
     /// When it ceased to be current, as far as is known.
     ended: Duration,
@@ -78,18 +83,21 @@ pub(super) fn plan(
     let mut heirs = vec![0_usize; entries.len()];
     for (at, entry) in entries.iter_mut().enumerate().rev() {
         let own = heirs.get(at).copied().unwrap_or(0);
+        // Where the history forks, removing the version would copy its blocks into each branch, and take more room.
         entry.stays |= own > 1 && entry.is.need != Need::Forgotten;
-        if let Some(count) = entry.former.and_then(|it| heirs.get_mut(it)) {
+        if let Some(count) = entry.former.and_then(|former| heirs.get_mut(former)) {
             *count += usize::from(entry.stays || own > 0);
         }
     }
     let survivors: Vec<_> =
-        (0..entries.len()).filter(|it| entries.get(*it).is_some_and(|it| it.stays)).collect();
+        (0..entries.len()).filter(|at| entries.get(*at).is_some_and(|entry| entry.stays)).collect();
     let merges = survivors.into_iter().filter_map(|at| merge_into(&mut entries, at)).collect();
-    let removals = entries.iter().rev().filter(|it| !it.stays).map(|it| it.version).collect();
+    let removals =
+        entries.iter().rev().filter(|entry| !entry.stays).map(|entry| entry.version).collect();
     Plan { merges, removals, optional }
 }
 
+/// Lists the versions so that each comes after its former one.
 fn in_order(versions: &BTreeMap<ContentId, Candidate>) -> Vec<Entry> {
     let mut successors = BTreeMap::<_, Vec<_>>::new();
     for (version, candidate) in versions {
@@ -97,21 +105,23 @@ fn in_order(versions: &BTreeMap<ContentId, Candidate>) -> Vec<Entry> {
     }
     let mut entries = Vec::new();
     let mut next: Vec<_> =
-        successors.remove(&None).into_iter().flatten().map(|it| (it, None)).collect();
+        successors.remove(&None).into_iter().flatten().map(|root| (root, None)).collect();
     while let Some(((version, is), former)) = next.pop() {
         let later = successors.remove(&Some(version)).unwrap_or_default();
-        let ended = later.iter().map(|(_, it)| it.added).fold(is.needed, Duration::max);
-        let cost = later.iter().map(|(_, it)| it.bytes).max().unwrap_or(is.bytes).min(is.bytes);
-        next.extend(later.into_iter().map(|it| (it, Some(entries.len()))));
+        let ended = later.iter().map(|(_, next)| next.added).fold(is.needed, Duration::max);
+        // A merge frees only the blocks that the successor has overwritten, which is the smaller patch at most.
+        let cost = later.iter().map(|(_, next)| next.bytes).max().unwrap_or(is.bytes).min(is.bytes);
+        next.extend(later.into_iter().map(|successor| (successor, Some(entries.len()))));
         entries.push(Entry { version, is, former, ended, cost, stays: false });
     }
     entries
 }
 
-/// Marks the versions that are kept, and returns the space of the optional ones. The oldest go first, in all files alike, so
-/// that the cuts which remain are whole. Recent versions get half of the room, and what the kept cuts leave.
+/// Marks the versions that are kept, and returns the space of the optional ones. The oldest go first, in all files
+/// alike, so that the cuts which remain are whole. Recent versions get half of the room, and what the kept cuts leave.
 fn choose(entries: &mut [Entry], now: Duration, room: HistorySize) -> HistorySize {
-    // It moves in steps, so that each period is merged at once.
+    // The limit for recent versions moves in steps, so that a whole period is merged at once. Otherwise the same growing
+    // patch would be rewritten for each version that expires.
     let period = PERIOD_MS / 1_000;
     let dense_since = Duration::from_secs(now.saturating_sub(DENSE).as_secs() / period * period);
     let mut of_cuts = Vec::new();
@@ -127,48 +137,56 @@ fn choose(entries: &mut [Entry], now: Duration, room: HistorySize) -> HistorySiz
         }
     }
     let half = HistorySize { objects: room.objects / 2, bytes: room.bytes / 2 };
-    let wanted = of_cuts.iter().fold(HistorySize::default(), |sum, it| sum.plus(size_of(it)));
+    let wanted = of_cuts.iter().fold(HistorySize::default(), |sum, entry| sum.plus(size_of(entry)));
     let taken = keep_newest(recent, room.minus(wanted.at_most(half)));
     taken.plus(keep_newest(of_cuts, room.minus(taken)))
 }
 
+/// The room that a version counts for, in whole blocks of the disk.
 fn size_of(entry: &Entry) -> HistorySize {
     HistorySize::one(entry.cost.next_multiple_of(4096))
 }
 
+/// Keeps the newest entries that fit, and returns their room. It stops at the first that does not fit: an older, smaller
+/// version would belong to a cut that is incomplete anyway.
 fn keep_newest(mut entries: Vec<&mut Entry>, room: HistorySize) -> HistorySize {
-    entries.sort_by_key(|it| Reverse(it.ended));
+    entries.sort_by_key(|entry| Reverse(entry.ended));
     let mut taken = HistorySize::default();
     for entry in entries {
         if !taken.plus(size_of(entry)).is_within(room) {
             break;
         }
-        (entry.stays, taken) = (true, taken.plus(size_of(entry)));
+        entry.stays = true;
+        taken = taken.plus(size_of(entry));
     }
     taken
 }
 
-/// The merge by which a version takes over the blocks of those before it that go. Those whose merge is not worth its cost yet
-/// stay.
+/// Plans the merge by which the version at `at` takes over the blocks of those before it that go. Returns that version
+/// and its new former one. Versions whose merge is not worth its cost yet are marked to stay.
 fn merge_into(entries: &mut [Entry], at: usize) -> Option<(ContentId, Option<ContentId>)> {
     let survivor = entries.get(at)?;
     let version = survivor.version;
     let own_bytes = survivor.is.bytes;
-    let before = std::iter::successors(survivor.former, |it| entries.get(*it)?.former);
+    let before = std::iter::successors(survivor.former, |at| entries.get(*at)?.former);
+    // The versions directly before it that are to go, the oldest last.
     let mut run: Vec<_> =
-        before.take_while(|it| entries.get(*it).is_some_and(|it| !it.stays)).collect();
-    let members = || run.iter().filter_map(|it| entries.get(*it));
-    let is_forced = members().any(|it| it.is.need == Need::Forgotten);
-    let mut bytes = own_bytes + members().map(|it| it.is.bytes).sum::<u64>();
+        before.take_while(|at| entries.get(*at).is_some_and(|entry| !entry.stays)).collect();
+    let members = || run.iter().filter_map(|at| entries.get(*at));
+    // Forgotten bytes have to go at any cost.
+    let is_forced = members().any(|entry| entry.is.need == Need::Forgotten);
+    let mut bytes = own_bytes + members().map(|entry| entry.is.bytes).sum::<u64>();
     let outweighs =
         |part: u64, all: u64| !is_forced && part > MERGED_FACTOR_MAX.saturating_mul(all - part);
+    // A merge does not pay if it mainly rewrites one large patch, the oldest or the survivor's own. Then the oldest
+    // stays, and the shorter run is tried. If none is left, there is no merge.
     while let Some(oldest) = entries.get_mut(*run.last()?) {
         if !outweighs(oldest.is.bytes, bytes) && !outweighs(own_bytes, bytes) {
             let onto = oldest.is.former;
             return Some((version, onto));
         }
         oldest.stays = true;
-        bytes = bytes - oldest.is.bytes;
+        bytes -= oldest.is.bytes;
         run.pop();
     }
     None

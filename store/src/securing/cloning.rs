@@ -17,7 +17,8 @@ const COMPARED_BYTES_PER_US: u64 = 4_000;
 /// Comparing more than this would use up the default pause.
 pub(crate) const COMPARED_BYTES_MAX: u64 = 3 << 30;
 
-/// The default limit grows after two overruns, so the third shows that this has not helped.
+/// An *overrun* is a pause that ends at its limit. The default limit grows after two of them, so the third shows that
+/// this has not helped.
 const OVERRUNS_IN_A_ROW: u32 = 3;
 
 /// What is done with a file in place of a clone.
@@ -30,7 +31,7 @@ pub(crate) enum Reading {
 }
 
 impl Reading {
-    /// The bytes that could be compared in the time that this takes for a file.
+    /// The cost of reading a file in this way, as the bytes that could be compared in the same time.
     pub(crate) fn effort(self, size: u64) -> u64 {
         match self {
             Self::Compare => size,
@@ -38,7 +39,7 @@ impl Reading {
         }
     }
 
-    /// Whether this would have been quicker than a clone that took so much processor time.
+    /// Whether reading a file of this size would have been quicker than a clone that took so much processor time.
     pub(crate) fn beats_clone(self, size: u64, clone_time: Duration) -> bool {
         Duration::from_micros(self.effort(size) / COMPARED_BYTES_PER_US) < clone_time
     }
@@ -92,10 +93,11 @@ pub(crate) struct Overruns {
 }
 
 impl Overruns {
-    /// A pause with this limit has ended.
+    /// Notes that a pause with this limit has ended. Once clones are called for they stay so, since the short pauses
+    /// that follow are their result.
     pub(crate) fn paused(&mut self, has_overrun: bool, limit_ms: u64) {
         self.in_a_row = if has_overrun { self.in_a_row.saturating_add(1) } else { 0 };
-        // The admin has set it, so it will not grow.
+        // A limit below the default was set by the admin and will not grow, so one overrun is enough.
         let is_limit_short = limit_ms < PAUSE_MAX_MS_DEFAULT;
         let has_growth_failed = self.in_a_row >= OVERRUNS_IN_A_ROW;
         self.call_for_clones |= has_overrun && (is_limit_short || has_growth_failed);
@@ -107,8 +109,8 @@ impl Overruns {
     }
 }
 
-/// The inodes whose clones have proved slow. The jobs of a turn share it, because a job whose clone outlasts the pause is
-/// cancelled, and nobody takes its result.
+/// The inodes whose clones have proved slow. The jobs of a turn share it, because a job whose clone outlasts the pause
+/// is cancelled, and nobody takes its result.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FragmentedFiles(Arc<Mutex<BTreeSet<u64>>>);
 

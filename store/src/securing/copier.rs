@@ -1,4 +1,7 @@
-//! Reads and copies files for a cut, until it is cancelled.
+//! Reads, copies and clones files for a cut, often while their service is paused and waits.
+//!
+//! A *job* is one run of such work on a thread. It is cancelled when its attempt ends, so each long loop checks for
+//! that. The copies go to *staging*, a private directory beside the folder, or to memory if the disk is full.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -36,14 +39,17 @@ pub(crate) struct Copier {
     pub(super) staging: Arc<Dir>,
     /// A number that no other job of this run has.
     job: u64,
+    /// The number of names that the job has used.
     names: u64,
     buffer: Vec<u8>,
     is_cancelled: Arc<AtomicBool>,
+    /// How much the job has read, as a measure of how long it took.
     pub(super) read_bytes: u64,
     /// The bytes that the copies may take, if they go to memory.
     memory: Option<Allowance>,
 }
 
+/// The memory for the copies of a job, in bytes.
 #[derive(Debug)]
 struct Allowance {
     left: u64,
@@ -63,7 +69,7 @@ impl Copier {
         }
     }
 
-    /// One for a full disk.
+    /// Makes the copies go to memory, so that a writer with a full disk can still send its last changes and hand over.
     pub(crate) fn into_memory(self) -> Self {
         let system = rustix::system::sysinfo();
         let whole = system.totalram.saturating_mul(system.mem_unit.into()) / MEMORY_PART;
@@ -80,6 +86,8 @@ impl Copier {
         Name::made(format!("t.own.cut.{}.{}", self.job, self.names))
     }
 
+    /// Hands a range of a file to `take`, piece by piece. A cancelled job ends with an arbitrary error, which nobody
+    /// reads.
     fn read(
         &mut self,
         file: &File,
@@ -98,7 +106,7 @@ impl Copier {
         Ok(())
     }
 
-    /// Whether the first `size` bytes of a file are a content.
+    /// Whether the first `size` bytes of a file have this hash.
     pub(super) fn has_content(
         &mut self,
         file: &File,
@@ -113,7 +121,7 @@ impl Copier {
         Ok(check.finish().is_ok())
     }
 
-    /// Visits the blocks among the first `size` bytes of a file that differ from a tree.
+    /// Visits the blocks among the first `size` bytes of a file whose checksums differ from those of a version's `tree`.
     fn each_changed(
         &mut self,
         file: &File,
@@ -129,7 +137,7 @@ impl Copier {
         })
     }
 
-    /// Whether a file of the tree's size has its version.
+    /// Whether a file of the tree's size has the tree's version. The first block that differs ends the reading.
     pub(super) fn equals(&mut self, file: &File, tree: &Tree) -> Result<bool, Obstacle> {
         match self.each_changed(file, tree.size(), tree, |_, _, _| Err(Obstacle::Changed)) {
             Err(Obstacle::Changed) => Ok(false),
@@ -137,7 +145,8 @@ impl Copier {
         }
     }
 
-    /// Copies those blocks one after the other, and returns their numbers too.
+    /// Copies the blocks of a file that differ from a tree into a new file, one after the other. Returns their numbers
+    /// too.
     pub(super) fn copy_changed(
         &mut self,
         file: &File,
@@ -178,6 +187,7 @@ impl Copier {
         let mut copy = self.create()?;
         let target = copy.open()?;
         let Some(clone_time) = target.timed_clone_from(file) else { return Ok(None) };
+        // The file may have grown since `size` was read.
         target.resize(size)?;
         copy.stat = target.stat()?;
         Ok(Some((copy, clone_time)))
@@ -195,6 +205,7 @@ impl Copier {
         Ok(copy)
     }
 
+    /// Makes an empty copy.
     pub(super) fn create(&mut self) -> Result<StagedCopy, Obstacle> {
         let (stat, place) = if self.memory.is_some() {
             let file = File::in_memory()?;
@@ -206,10 +217,12 @@ impl Copier {
         Ok(StagedCopy { stat, staging: self.staging.clone(), place })
     }
 
-    /// Fails if there is no room for a copy to grow by so many bytes.
+    /// Fails if there is no room for a copy to grow by so many bytes. On the disk a reserve has to stay, so that copies
+    /// do not fill it for the service and the daemon.
     fn take_room(&mut self, copy: &StagedCopy, bytes: u64) -> Result<(), Obstacle> {
         match (&copy.place, &mut self.memory) {
             (CutCopy::Memory(_), Some(Allowance { left, whole })) => {
+                // The minimum also limits the number of copies in memory, each of which keeps a descriptor open.
                 let counted = bytes.max(*whole / MEMORY_FILES_MAX);
                 *left = left.checked_sub(counted).ok_or(Obstacle::NoRoom(bytes))?;
                 Ok(())
@@ -219,7 +232,8 @@ impl Copier {
         }
     }
 
-    /// Gives a copy this size, and these bytes of a file.
+    /// Gives a copy this size, and this range of a file's bytes. Zeros are not written where the copy has them already,
+    /// so a sparse file needs room only for its data.
     pub(super) fn update(
         &mut self,
         copy: &mut StagedCopy,
@@ -236,7 +250,8 @@ impl Copier {
             if !is_zeros(piece) {
                 target.write_all_at(piece, offset)
             } else if offset < former_size {
-                // Not a new hole, for which ext4 would first write the former bytes to the disk.
+                // Former bytes have to be overwritten. Punching a hole instead would make ext4 first write them to the
+                // disk.
                 let mut present = vec![0; piece.len()];
                 target.read_exact_at(&mut present, offset)?;
                 if is_zeros(&present) { Ok(()) } else { target.write_all_at(piece, offset) }

@@ -1,4 +1,11 @@
-//! Secures SQLite databases. Their side files are not replicated, so a cut has what the next connection would make of them.
+//! Copies the SQLite databases of a cut.
+//!
+//! Their *side files*, the rollback journal and the write-ahead log, are not replicated. So a cut has what the next
+//! connection would make of them: the pause copies the side file, and it is applied to the copy of the database
+//! afterwards.
+//!
+//! Copying a large database would make the pause long. So it is copied just before, while a `Stillness` (locks like
+//! those of a reader) puts off the writes to its main file. The pause then only checks that this copy is still good.
 
 use pickbox_types::cuts::open::IoMode;
 
@@ -13,18 +20,21 @@ use crate::sqlite::placing::recover;
 const HELD_BYTES_MIN: u64 = 4 << 20;
 
 impl Securer {
-    /// Copies the file of a database before the pause, if that shortens the pause.
+    /// Copies the main file of a database before the pause, if that shortens the pause. `None` leaves it to the pause.
     pub(super) fn prepare_database(
         &mut self,
         order: &mut FileOrder,
         source: &Source,
     ) -> Result<Option<Secured>, Obstacle> {
         let Source { dir, name, file } = source;
-        // The journal of a dead program is rolled back now. After the turn, that would be a change of a former writer.
-        if OpenDatabase::open(dir, name).is_surely(|it| it.needs_rollback(dir) && recover(dir, it))
+        // The journal of a dead program is rolled back now. If that happened after the turn, it would count as a change
+        // by a host that is no longer the writer. The file has then changed, and is left to the pause.
+        if OpenDatabase::open(dir, name)
+            .is_surely(|database| database.needs_rollback(dir) && recover(dir, database))
         {
             return Ok(None);
         }
+        // Without commits in a side file, the main file is the whole database. If the log has that, nothing is copied.
         if !has_side_content(dir, name) {
             let (_, unread) = look_at(order, source)?;
             if self.is_as_expected(order, file, unread.stat.size)? {
@@ -37,7 +47,9 @@ impl Securer {
         let spare = self.copier.new_name();
         let stillness = Stillness::begin(dir, name, &self.copier.staging, spare);
         let (database, mut secured) = look_at(order, source)?;
-        // With a rollback journal, the header shows each commit.
+        // An early copy is useful only if the pause can tell whether it is still good. With a write-ahead log, only
+        // checkpoints write the main file: they must be stopped, or sure to change its times. With a rollback journal,
+        // the header shows each commit, but the copy must not begin in the middle of one.
         let is_sure = if database.header.uses_wal {
             stillness.as_ref().is_some_and(Stillness::stops_checkpoints)
                 || !may_hide_writes(dir, &secured.stat)
@@ -47,6 +59,7 @@ impl Securer {
         if !is_sure {
             return Ok(None);
         }
+        // This time counts like a pause when the next cut is scheduled.
         if stillness.as_ref().is_some_and(Stillness::delays_commits) {
             self.done.commits_wait_since.get_or_insert(dir.wall());
         }
@@ -64,6 +77,7 @@ impl Securer {
     ) -> Result<Secured, Obstacle> {
         let (database, mut secured) = look_at(order, source)?;
         match Recovery::of(&source.dir, &database)? {
+            // The file may have half of a transaction, and no journal on the disk can undo that.
             Recovery::Impossible => return Err(Obstacle::BusyDatabase),
             Recovery::Nothing => {}
             Recovery::Apply(kind, side) => {
@@ -74,25 +88,30 @@ impl Securer {
                 };
                 secured.remainder = Some(Box::new(Remainder::Recover(kind, copy)));
                 if kind == SideFile::Journal {
-                    // The commit need not write to the file again.
+                    // The copy is rolled back. The transaction can still commit without writing to the main file again,
+                    // so equal times will not mean that the database equals this copy.
                     secured.trust = Trust::Nothing;
                 }
             }
         }
-        let is_current = |it: &mut Secured| {
-            it.stat.same_to_ctime(&secured.stat)
-                && it.database.as_ref().is_some_and(|it| it.header == database.header)
-                && (matches!(it.bytes, SecuredBytes::Copy(_))
-                    || it.trust != Trust::Nothing && secured.remainder.is_none())
+        let is_current = |earlier: &mut Secured| {
+            let is_main_file_unchanged = earlier.stat.same_to_ctime(&secured.stat)
+                && earlier.database.as_ref().is_some_and(|then| then.header == database.header);
+            let has_copy = matches!(earlier.bytes, SecuredBytes::Copy(_));
+            // An earlier finding that the log has this content comes without a copy. It is enough only if times can be
+            // trusted, and there is no side file to apply.
+            let needs_no_copy = earlier.trust != Trust::Nothing && secured.remainder.is_none();
+            is_main_file_unchanged && (has_copy || needs_no_copy)
         };
         secured.bytes = match order.earlier.take_if(is_current) {
             Some(earlier) => earlier.bytes,
             None => SecuredBytes::Copy(self.copy(order, &database.file, secured.stat.size)?),
         };
-        // A process outside the service must not make a version corrupt.
-        let is_still = |it: &SecuredDatabase| {
-            it.stamp.is_current(&source.dir, &source.name)
-                && database.file.database_header() == Some(it.header)
+        // A process outside the service is not paused. If it has written meanwhile, the copies may make a corrupt
+        // database.
+        let is_still = |then: &SecuredDatabase| {
+            then.stamp.is_current(&source.dir, &source.name)
+                && database.file.database_header() == Some(then.header)
         };
         if secured.database.as_deref().is_some_and(is_still) {
             Ok(secured)
@@ -102,11 +121,12 @@ impl Securer {
     }
 }
 
-/// The state of a database, before it is read.
+/// Opens a database and notes its state, before it is read. The result has no bytes yet.
 fn look_at(order: &FileOrder, source: &Source) -> Result<(OpenDatabase, Secured), Obstacle> {
+    // The stamp is taken by name, so it has to be of the file that the job has open.
     let stamp = DatabaseStamp::of(&source.dir, &source.name)
         .present()
-        .filter(|it| source.file.stat().is_ok_and(|own| own.same_inode(&it.database)));
+        .filter(|stamp| source.file.stat().is_ok_and(|own| own.same_inode(&stamp.database)));
     let (stamp, database) = stamp
         .zip(OpenDatabase::open(&source.dir, &source.name).present())
         .ok_or(Obstacle::Changed)?;
@@ -114,9 +134,10 @@ fn look_at(order: &FileOrder, source: &Source) -> Result<(OpenDatabase, Secured)
     let secured = Secured {
         stat: stamp.database,
         bytes: SecuredBytes::Expected,
+        // After a write within this tick of the clock, a further one could leave the times as they are.
         trust: if stamp.is_racy { Trust::Nothing } else { Trust::Unsynced },
         has_other_writer,
-        // SQLite writes synchronously, whatever else its process does.
+        // SQLite writes synchronously, whatever else its process does, so no write of it can land late.
         writer: order.writer(has_other_writer).map(|_| IoMode::Synchronous),
         database: Some(Box::new(SecuredDatabase { header: database.header, stamp })),
         remainder: None,

@@ -1,7 +1,15 @@
 //! Secures the bytes of the files of a cut, on a thread beside the engine.
 //!
-//! A job runs before the pause, to save work in it, or in the pause. `docs/internals/decisions/cuts.md` has the table of what is
-//! done when.
+//! To *secure* a file is to make sure that its bytes at the moment of the service's pause can still be sent after the
+//! service has gone on. The service waits for whatever is done in the pause. So a *job* also runs before it, and leaves
+//! what it can until afterwards. `docs/internals/decisions/cuts.md` has the table of what is done when.
+//!
+//! This file has the job and the way of an ordinary file. The others:
+//! - `secured`: the result for one file, and the work on it after the pause.
+//! - `copier`: reads, copies and clones.
+//! - `cloning`: decides whether a clone pays.
+//! - `databases`: SQLite databases with their journals.
+//! - `patching`: files of which only the changed blocks are sent.
 
 mod cloning;
 mod copier;
@@ -42,12 +50,14 @@ const HEAD_BYTES: u64 = 32 * 1024;
 /// How a large file is secured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Method {
+    /// It is copied now, and again in the pause if it has changed by then.
     Copy,
-    /// It would change again before the pause.
+    /// It is copied only in the pause, because an earlier copy would be outdated by then.
     CopyInPause,
-    /// It is closed, and not expected to change.
+    /// It is not copied, but sent from the folder: it is closed, and not expected to change. A change spoils the cut.
     InPlace,
-    /// It only grows.
+    /// It only grows. So the pause adds its start and its new end to an earlier copy, and the rest is compared
+    /// afterwards.
     Extend,
 }
 
@@ -57,13 +67,13 @@ pub(crate) struct FileOrder {
     pub(crate) path: RelPath,
     pub(crate) method: Method,
     pub(crate) cloning: Cloning,
-    /// What the service can do to it.
+    /// How the service has it open for writing, if it has.
     pub(crate) open: Option<OpenFile>,
-    /// A content of the log that it probably has.
+    /// A content of the log that it probably has. If it does, it needs no copy.
     pub(crate) expected: Option<ContentId>,
-    /// If it travels as a patch.
+    /// What its patch begins from, if it travels as one.
     pub(crate) patch: Option<PatchStart>,
-    /// The result of an earlier job.
+    /// The outdated result of an earlier job, whose copy can be updated.
     pub(crate) earlier: Option<Secured>,
 }
 
@@ -76,15 +86,23 @@ impl FileOrder {
         if self.patch.is_some() { Reading::Compare } else { Reading::Copy }
     }
 
+    /// Whether a process outside the service has the file open for writing. The kernel does not say who the writer is,
+    /// so this can be told only if the service itself is none.
     fn has_other_writer(&self, file: &File) -> bool {
         self.open.is_none() && file.writers() == Some(Lease::Busy)
     }
 
-    /// See [`Secured::writer`]. An unknown one may write in any way.
+    /// How the file can be written while it is read. Nothing is known of a writer outside the service, so the mode is
+    /// assumed whose writes can land latest.
     fn writer(&self, has_other_writer: bool) -> Option<IoMode> {
-        self.open.map(|it| it.io).or(has_other_writer.then_some(IoMode::Direct))
+        match self.open {
+            Some(open) => Some(open.io),
+            None if has_other_writer => Some(IoMode::Direct),
+            None => None,
+        }
     }
 
+    /// Takes the copy out of the earlier result, if that has one.
     fn take_copy(&mut self) -> Option<StagedCopy> {
         if let SecuredBytes::Copy(copy) = self.earlier.take()?.bytes { Some(copy) } else { None }
     }
@@ -97,6 +115,7 @@ pub(crate) enum Round {
     Early,
     /// Just before the pause.
     Last,
+    /// In the pause. Nothing can be left for later, and the service waits for all that is done.
     Pause,
 }
 
@@ -109,9 +128,10 @@ pub(crate) struct JobResult {
     pub(crate) failure: Option<(RelPath, Obstacle)>,
     /// Whether another job before the pause pays.
     pub(crate) was_long: bool,
-    /// To be kept until the pause has ended.
+    /// The locks that keep SQLite from writing to the databases that were copied. They have to stay until the pause has
+    /// ended.
     pub(crate) stillness: Vec<Stillness>,
-    /// Since when that delays commits, by the folder's clock.
+    /// Since when those locks delay commits, by the folder's clock.
     pub(crate) commits_wait_since: Option<Duration>,
     /// Clones that are outdated. Removing them would lengthen the pause.
     pub(crate) outdated: Vec<StagedCopy>,
@@ -131,7 +151,7 @@ pub(crate) struct Securer {
     pub(crate) copier: Copier,
     pub(crate) round: Round,
     pub(crate) fragmented: FragmentedFiles,
-    /// Further small files are copied like large ones.
+    /// The bytes of small files that may still travel inside the log's entries. Further ones are copied like large ones.
     pub(crate) memory_left: u64,
     pub(crate) done: JobResult,
 }
@@ -145,7 +165,8 @@ impl Securer {
         }
         self.done.was_long = self.round == Round::Early
             && (count > SHORT_JOB_FILES || self.copier.read_bytes > SHORT_JOB_BYTES);
-        // Databases come last, because they are held still from then on.
+        // SQLite databases come last, and only if no further round follows: their programs are held up from the copy
+        // until the pause.
         if !self.done.was_long {
             for order in std::mem::take(&mut self.done.left) {
                 self.take(order, |securer, order, source| {
@@ -160,6 +181,7 @@ impl Securer {
         self.done
     }
 
+    /// Runs `step` on one file, and files the outcome under secured, left for later, or failure.
     fn take(
         &mut self,
         mut order: FileOrder,
@@ -170,12 +192,15 @@ impl Securer {
         }
         match self.open(&order.path).and_then(|source| step(self, &mut order, &source)) {
             Ok(Some(mut secured)) => {
+                // Only a copy, or its changed blocks, can become a patch after the pause.
+                let start = order.patch.take();
                 let has_bytes =
                     matches!(secured.bytes, SecuredBytes::Copy(_) | SecuredBytes::Blocks(_));
-                secured.patch = order.patch.take().filter(|_| has_bytes);
+                secured.patch = if has_bytes { start } else { None };
                 self.done.outdated.extend(order.take_copy());
                 self.done.secured.push((order.path, secured));
             }
+            // While the service runs, a file that changes under the job is normal, and is left to the pause.
             Err(why) if why != Obstacle::Changed || self.round == Round::Pause => {
                 self.done.failure = Some((order.path, why));
             }
@@ -189,7 +214,7 @@ impl Securer {
         Ok(Source { file: dir.open_read(&name)?, dir, name })
     }
 
-    /// `None` if the file is left for later.
+    /// Secures one file in the cheapest way that is sound. Returns `None` if it is left for a later job.
     fn secure(
         &mut self,
         order: &mut FileOrder,
@@ -197,6 +222,7 @@ impl Securer {
     ) -> Result<Option<Secured>, Obstacle> {
         let Source { dir, name, file } = source;
         let is_paused = self.round == Round::Pause;
+        // An SQLite database needs its journal too. Before the pause, `run` comes back to it at the end.
         if file.database_header().is_some() {
             return if is_paused {
                 self.secure_database(order, source).map(Some)
@@ -217,15 +243,21 @@ impl Securer {
             remainder: None,
             patch: None,
         };
-        // The comparison of a file that is patched answers that too.
-        let former = order.patch.as_ref().and_then(|it| it.former.as_ref()).map(|it| it.version);
+        // A file that turns out to have the expected content needs no copy. The comparison for a patch answers that
+        // too, so the file is not read twice if that comparison follows now, and against the same version.
+        let former = order
+            .patch
+            .as_ref()
+            .and_then(|start| start.former.as_ref())
+            .map(|opened| opened.version);
         let is_compared = former == order.expected
             && !order.prefers_clone()
             && order.method != Method::CopyInPause;
         if !is_compared && self.is_as_expected(order, file, stat.size)? {
             return Ok(Some(secured));
         }
-        // Rules are in force where their entry is applied, so they have to be inside it.
+        // A small file travels inside the log's entry while there is room. An ignore file always does, because its rules
+        // are in force from that entry on.
         if stat.size <= INLINE_BYTES_MAX && (stat.size <= self.memory_left || is_ignore_file(name))
         {
             self.memory_left = self.memory_left.saturating_sub(stat.size);
@@ -239,12 +271,16 @@ impl Securer {
             Compared::InPause => return Ok(None),
             Compared::Afterwards => {}
         }
-        let has_only_grown = order.earlier.as_ref().is_some_and(|it| {
-            it.stat.same_content_hint(&stat)
-                || it.stat.same_inode(&stat) && it.stat.size < stat.size
+        // The earlier copy is of this very file, which is unchanged or longer now.
+        let has_only_grown = order.earlier.as_ref().is_some_and(|earlier| {
+            earlier.stat.same_content_hint(&stat)
+                || (earlier.stat.same_inode(&stat) && earlier.stat.size < stat.size)
         });
         let method = order.method;
         secured.bytes = match method {
+            // Sending from the folder needs a file that nobody writes, and whose times would show a write. A file that
+            // was written within this tick of the clock could change again under the same times, so it is copied after
+            // all.
             Method::InPlace if !has_other_writer && !may_hide_writes(dir, &stat) => {
                 SecuredBytes::InPlace
             }
@@ -254,6 +290,7 @@ impl Securer {
                 let end = copy.stat.size;
                 self.copier.update(&mut copy, file, stat.size, end..stat.size)?;
                 self.copier.update(&mut copy, file, stat.size, 0..head)?;
+                // The middle is taken on trust for now. If it differs after the pause, the attempt fails.
                 secured.remainder = Some(Box::new(Remainder::Compare(dir.open_read(name)?, head)));
                 SecuredBytes::Copy(copy)
             }
@@ -262,37 +299,52 @@ impl Securer {
         Ok(Some(secured))
     }
 
-    /// Syncs an open file before the pause where that helps. Afterwards a write through a mapping changes its times, and a
-    /// clone has less to wait for.
+    /// Decides how far the times of a file will show a write after this reading, and syncs it first where that helps.
+    ///
+    /// A sync write-protects the pages, so that the next write through a mapping changes the times. An early copy can
+    /// then be kept in the pause. It also leaves a clone less to wait for.
     fn trust(&self, order: &FileOrder, source: &Source, stat: &Stat) -> Result<Trust, Obstacle> {
+        // The file was written within this tick of the clock, so a further write could leave its times as they are.
         let is_racy = may_hide_writes(&source.dir, stat);
-        let is_mapped = order.open.is_some_and(|it| it.access == WriteAccess::Maps);
-        let is_large = order.open.is_some() && stat.size > INLINE_BYTES_MAX;
-        // A sync does not wait for a write that is under way, whose end raises no event.
-        let is_synchronous = order.open.is_none_or(|it| it.io == IoMode::Synchronous);
-        let syncs = self.round != Round::Pause
-            && (is_mapped || is_large && (order.prefers_clone() || is_synchronous && !is_racy));
+        let is_mapped = order.open.is_some_and(|open| open.access == WriteAccess::Maps);
+
+        let is_open_and_large = order.open.is_some() && stat.size > INLINE_BYTES_MAX;
+        // A sync does not wait for an asynchronous write that is under way, whose end raises no event.
+        let is_synchronous = order.open.is_none_or(|open| open.io == IoMode::Synchronous);
+        let could_keep_copy = is_synchronous && !is_racy;
+        let sync_helps =
+            is_mapped || (is_open_and_large && (order.prefers_clone() || could_keep_copy));
+        // In the pause, the service would wait for the disk.
+        let syncs = self.round != Round::Pause && sync_helps;
         if syncs {
             source.file.sync_data()?;
         }
-        Ok(match (is_racy, syncs && self.folder.times_mapped_writes()) {
-            (false, true) if is_synchronous => Trust::Synced,
-            (false, true) => Trust::Unsynced,
-            (false, false) if !is_mapped => Trust::Unsynced,
-            _ => Trust::Nothing,
+        // Not every file system sets the times at a write through a mapping.
+        let shows_mapped_writes = syncs && self.folder.times_mapped_writes();
+        Ok(if is_racy || (is_mapped && !shows_mapped_writes) {
+            Trust::Nothing
+        } else if shows_mapped_writes && is_synchronous {
+            Trust::Synced
+        } else {
+            Trust::Unsynced
         })
     }
 
+    /// Whether a file has the content that the log is expected to have for it.
     fn is_as_expected(
         &mut self,
         order: &FileOrder,
         file: &File,
         size: u64,
     ) -> Result<bool, Obstacle> {
-        let may_hash = self.round != Round::Pause || size <= INLINE_BYTES_MAX;
-        let Some(expected) = order.expected.filter(|_| may_hash) else { return Ok(false) };
+        // Hashing a large file would lengthen the pause, so it is copied instead.
+        if self.round == Round::Pause && size > INLINE_BYTES_MAX {
+            return Ok(false);
+        }
+        let Some(expected) = order.expected else { return Ok(false) };
+        // The checksums of a stored patched version are quicker than its hash.
         let compared =
-            order.patch.as_ref().and_then(|it| self.has_version(it, expected, file, size));
+            order.patch.as_ref().and_then(|start| self.has_version(start, expected, file, size));
         compared.unwrap_or_else(|| self.copier.has_content(file, size, expected))
     }
 
@@ -303,10 +355,12 @@ impl Securer {
         file: &File,
         size: u64,
     ) -> Result<StagedCopy, Obstacle> {
-        // A file that is usually compared gets here only for its first version, and one clone does it no harm.
+        // `Needless` means that the file is usually compared for a patch. It gets here only for its first version, and
+        // one clone does not fragment it much.
         if matches!(order.cloning, Cloning::Preferred | Cloning::Needless)
             && let Some((copy, clone_time)) = self.copier.clone_file(file, size)?
         {
+            // The file has so many extents that cloning it no longer pays, and each clone would add more.
             if order.reading().beats_clone(size, clone_time) {
                 self.fragmented.insert(file.stat()?.ino);
             }

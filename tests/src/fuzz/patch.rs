@@ -25,6 +25,6 @@ fn patch_to(bytes: &[u8]) -> Option<Vec<u8>> {
     let (file, patch) = (file.ok()?, patch.ok()?);
     file.write_all_at(bytes, 0).ok()?;
     let hold = store.import(&file, bytes.len().try_into().ok()?).ok()?;
-    store.write_patch((&dir, &patch), &Summary::default(), hold.version).ok()?;
+    store.write_patch(&dir, &patch, &Summary::default(), hold.version).ok()?;
     patch.read_up_to(1 << 20).ok()
 }

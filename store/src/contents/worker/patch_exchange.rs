@@ -317,7 +317,7 @@ impl PatchExchange {
         catch_up.stage = if is_here { Stage::Working } else { Stage::Asking };
         if is_here {
             self.jobs.add(Length::Long, move || {
-                JobDone::CaughtUp(version, store.accept((&file.dir, &file.name), version))
+                JobDone::CaughtUp(version, store.accept(&file.dir, &file.name, version))
             });
         }
         self.effects.push(PatchEffect::Command(ContentCommand::Release(patch)));
@@ -369,7 +369,7 @@ impl PatchExchange {
         let (store, scratch) = (self.store.clone(), self.store.scratch(&self.staging));
         let make = move || {
             let file = scratch.create()?;
-            store.write_patch((&scratch.dir, &file), &summary, opened.version)?;
+            store.write_patch(&scratch.dir, &file, &summary, opened.version)?;
             let (hash, size) = hash_file(&file)?;
             Ok((file, hash.into_id(), size))
         };
@@ -392,7 +392,7 @@ impl PatchExchange {
             None => {
                 let Some(file) = file.take() else { return };
                 self.jobs.add(Length::Short, move || {
-                    JobDone::Accepted(key, store.accept((&file.dir, &file.name), version))
+                    JobDone::Accepted(key, store.accept(&file.dir, &file.name, version))
                 });
             }
             // It is on its way, unless the two wait for each other: a file can return to its former bytes.
@@ -423,11 +423,7 @@ impl PatchExchange {
                 wish.is_being_written = true;
                 let (store, scratch) = (self.store.clone(), self.store.scratch(&self.staging));
                 let write = move || {
-                    store.write_version(
-                        (&scratch.dir, &scratch.create()?),
-                        None,
-                        opened.version,
-                    )?;
+                    store.write_version(&scratch.dir, &scratch.create()?, None, opened.version)?;
                     Ok(scratch)
                 };
                 self.jobs.add(Length::Long, move || JobDone::Written(version, write()));
@@ -462,7 +458,7 @@ impl PatchExchange {
         self.jobs.add(Length::Long, move || {
             let opened = known.or_else(|| import(&store));
             let summary =
-                opened.as_ref().and_then(|it| store.summary(it.version, (version, size)).ok());
+                opened.as_ref().and_then(|it| store.summary(it.version, version, size).ok());
             JobDone::Summed(version, opened, summary.unwrap_or_default())
         });
         let summary = Summary::default();

@@ -1,5 +1,8 @@
-//! Finds the pending work that concerns one path: at or below it or in a directory above it, in the log or on this
-//! disk. So a rename counts at both of its ends.
+//! Finds the pending work that concerns one path, so that a `flush` or `wait` of that path is not delayed by the rest
+//! of the folder.
+//!
+//! Work concerns a path if it is at or below the path, or is a directory above it, whose rename or mode affects all
+//! below. Both the place in the log and the place on this disk count, so a rename counts at both of its ends.
 
 use pickbox_raft_core::ids::Index;
 use pickbox_types::name::RelPath;
@@ -24,7 +27,9 @@ impl Engine {
     ) -> Result<Vec<RelPath>, Fatal> {
         let file = if let PendingItem::Row(id) = item { self.file_of(id)? } else { None };
         let in_log = file.map(|file| self.index.path_of(file)).transpose()?;
-        Ok([self.path_of_item(item)?].into_iter().chain(in_log.flatten()).collect())
+        let mut paths = vec![self.path_of_item(item)?];
+        paths.extend(in_log.flatten());
+        Ok(paths)
     }
 
     /// Whether some work concerns a path.
@@ -41,8 +46,9 @@ impl Engine {
             if let Some(parent) = row {
                 row = self.tables()?.at(parent, &name)?;
             }
-            let in_log = file.map_or(Ok(None), |id| self.index.record(id))?.map(|it| it.body);
-            let on_disk = row.map_or(Ok(None), |id| self.row(id))?.and_then(|it| it.seen?.body);
+            let in_log =
+                file.map_or(Ok(None), |id| self.index.record(id))?.map(|record| record.body);
+            let on_disk = row.map_or(Ok(None), |id| self.row(id))?.and_then(|row| row.seen?.body);
             if in_log.into_iter().chain(on_disk).any(|body| matches!(body, Body::Symlink { .. })) {
                 return Ok(true);
             }
@@ -50,6 +56,7 @@ impl Engine {
         Ok(false)
     }
 
+    /// Whether a file of the log concerns a path, where it is to go or where this disk still has it.
     fn file_concerns(&self, id: FileId, below: &RelPath) -> Result<bool, Fatal> {
         if self.index.path_of(id)?.is_some_and(|path| path.overlaps(below)) {
             return Ok(true);
@@ -58,12 +65,13 @@ impl Engine {
         Ok(self.shown_path(row)?.overlaps(below))
     }
 
-    /// Whether a file waits since an entry up to `index`.
+    /// Whether the folder lacks a change that an entry up to `index` made to a file.
     pub(super) fn is_awaited(&self, id: FileId, index: Index) -> bool {
         self.lacks_since(id).is_some_and(|since| since <= index)
     }
 
-    /// Some of the files that keep a path from being complete up to an entry: the blocked ones, then the newest.
+    /// Some of the files that keep a path from being complete up to an entry. The blocked ones come first: they need a
+    /// person, so a wait has to fail at once instead of running into its timeout. The newest follow.
     pub(super) fn awaited_files(
         &self,
         below: &RelPath,
@@ -71,10 +79,12 @@ impl Engine {
     ) -> Result<Vec<FileId>, Fatal> {
         let unplaced = &self.inbound.unplaced;
         let blocked = self.inbound.stuck.blocked();
+        // Files whose new version waits behind an undecided change of this disk.
         let outdated = self.inbound.outdated.all();
         let pending = unplaced.all().len() + outdated.len();
         let mut found = Vec::new();
-        // The cost follows the size of the path or the number of pending files, whichever is smaller.
+        // Walks the path if it has no more files than are pending, and else goes through the pending files. So the cost
+        // follows the smaller of the two.
         if pending > FEW_FILES
             && let Some(files) = self.files_around(below, pending)?
         {
@@ -82,6 +92,7 @@ impl Engine {
             found.sort_by_key(|id| {
                 std::cmp::Reverse((blocked.contains(id), self.lacks_since(*id), *id))
             });
+            // Most files were found twice: in the log and on this disk.
             found.dedup();
             found.truncate(AWAITED_MAX);
             return Ok(found);

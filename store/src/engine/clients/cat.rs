@@ -1,4 +1,8 @@
 //! Answers the clients that [read versions](super::version_reads), piece by piece.
+//!
+//! No piece is normally sent before the whole file has been checked against its hash, and a content that this node
+//! lacks has to be fetched first. Meanwhile the reader waits in a queue, and each pass does one step for one reader, so
+//! that a large file delays no edits.
 
 use pickbox_types::record::Body;
 use pickbox_types::requests::{Answer, Piece, Request};
@@ -8,8 +12,8 @@ use super::version_reads::VersionRead;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 
-/// A request ends after 30 s, and the check of a very large file takes longer. So after this time a reader gets one
-/// piece ahead of the check. Only its own hash of the whole content covers that piece.
+/// A request times out after 30 s, and the check of a very large file takes longer. So after this time a reader gets
+/// one piece ahead of the check. Only the client's own hash of the whole content covers that piece.
 const PATIENCE_MS: u64 = 20_000;
 
 impl Engine {
@@ -39,6 +43,7 @@ impl Engine {
             VersionRead::Refused(answer) => answer,
             VersionRead::Later if let Some(data) = self.piece_ahead(&reader) => range.answer(data),
             VersionRead::Later if self.clients.content_reads.is_full() => {
+                // The attempt has perhaps begun a fetch, for which this reader will not wait.
                 self.release_unwanted(Some(range.content));
                 Answer::Busy
             }
@@ -51,6 +56,7 @@ impl Engine {
         Ok(())
     }
 
+    /// An unchecked piece for a reader whose request is about to time out, if a file is open for its content.
     fn piece_ahead(&self, reader: &WaitingReader) -> Option<Vec<u8>> {
         if self.clock.now_ms < reader.since_ms + PATIENCE_MS {
             return None;
@@ -58,7 +64,7 @@ impl Engine {
         reader.range.read(self.clients.content_reads.file_of(reader.range)?)
     }
 
-    /// Does one step for one reader.
+    /// Does one step for the first reader that is not waiting for a fetch.
     pub(in crate::engine) fn readers_pass(&mut self) -> Result<(), Fatal> {
         let next = self.clients.content_reads.ranges().position(|range| self.can_read(range));
         let reader = next.and_then(|at| self.clients.content_reads.take_reader(at));
@@ -71,6 +77,7 @@ impl Engine {
     }
 }
 
+/// The target of a symlink as a piece. The target is in the record, so there is nothing to fetch or check.
 fn link_piece(target: &[u8], offset: u64) -> Answer {
     let size = u64::try_from(target.len()).unwrap_or(u64::MAX);
     let from = usize::try_from(offset).unwrap_or(usize::MAX).min(target.len());

@@ -1,9 +1,10 @@
-//! Tells clients that follow the folder what changed.
+//! Tells clients that follow the folder what changed. A request waits until something changes below its path, or its
+//! time is over.
 //!
-//! Applying an entry yields each record that it created, removed or renamed, with its path. The newest of these
-//! changes stay in memory, in order, up to [`KEPT_BYTES_MAX`]. They are the same on every node, so a client
-//! may continue with any of them. A checkpoint writes the new ones into a table of this node, as one row. The
-//! next start reads the table and gets later changes from the log.
+//! Applying an entry yields each record that it changed, with its path. The newest of these changes stay in memory, in
+//! order, up to [`KEPT_BYTES_MAX`]. Those of all entries after the *floor* are complete. They are the same on every
+//! node, so a client may continue with any node. A checkpoint writes the new ones into a table of this node, as one
+//! row. The next start reads the table and gets later changes from the log.
 //!
 //! [`KEPT_BYTES_MAX`]: crate::engine::clients::recent_changes::KEPT_BYTES_MAX
 
@@ -25,7 +26,7 @@ use crate::index::tables;
 const KNOWN_ROW: &str = "changes";
 
 impl Engine {
-    /// Remembers the changes of an entry.
+    /// Remembers the changes of an entry, and passes them to the other parts that follow changes.
     pub(in crate::engine) fn note_changes(
         &mut self,
         index: Index,
@@ -35,6 +36,7 @@ impl Engine {
         self.note_service_changes(touched);
         self.note_changes_for_attributes(touched);
         self.clients.changes.note(index, by, touched);
+        // Before shrinking, which may forget a very large entry at once.
         self.clients.hooks.note_entry(index, &self.clients.changes);
         self.clients.changes.shrink();
     }
@@ -47,6 +49,8 @@ impl Engine {
         after: Index,
     ) {
         let applied = self.index.position().index;
+        // Some changes since then are forgotten. An answer would silently lack them, so the client has to list the
+        // folder again.
         if after < self.clients.changes.floor {
             let refusal = FileRefusal::Compacted(applied);
             (request.reply)(Answer::File(FileAnswer::Not(refusal)));
@@ -67,6 +71,7 @@ impl Engine {
         let applied = self.index.position().index;
         let (found, upto) = self.clients.changes.find(&poll.below, poll.after, applied);
         if found.is_empty() && self.clock.now_ms < poll.due_ms {
+            // The next search need not look at these entries again, and they may be forgotten without harm.
             poll.after = upto;
             return Some(poll);
         }
@@ -94,11 +99,12 @@ impl Engine {
         self.clients.changes.waiting = waiting;
     }
 
-    /// A state was taken over from another node: the changes that led to it are unknown.
+    /// Begins anew after a state was taken over from another node: the changes that led to that state are unknown.
     pub(in crate::engine) fn forget_changes(&mut self) -> Result<(), Fatal> {
         self.clients.changes.begin_at(self.index.position().index);
         self.clients.hooks.start_over(&self.clients.changes);
         self.lags.skip_entries();
+        // The waiting requests are checked again, so that those that have missed changes are refused.
         let waiting = std::mem::take(&mut self.clients.changes.waiting);
         for LongPoll { below, after, request, .. } in waiting {
             self.watch_changes(request, below, after);
@@ -124,7 +130,8 @@ impl Engine {
         let applied = self.index.position().index;
         let row = self.meta(KNOWN_ROW)?;
         let known: Option<(Index, Index)> = row.and_then(|bytes| postcard::from_bytes(&bytes).ok());
-        // The index may be newer than the last checkpoint: then the changes since are unknown.
+        // The index may be newer than the last checkpoint. The log does not repeat the entries in between, so the saved
+        // changes would have a gap, and none of them counts.
         self.clients.changes.floor = match known {
             Some((floor, upto)) if upto == applied => floor,
             _ => applied,

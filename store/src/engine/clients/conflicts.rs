@@ -1,6 +1,9 @@
-//! Lists open conflicts, and ends one as a person decides.
+//! Lists open conflicts, and resolves one as a person decides.
+//!
+//! When two versions of a file conflict, the *winner* keeps the path. The *loser* becomes a conflict copy beside it, or
+//! is only in the history. A decision must apply to the two versions that the person has seen, or it would discard an
+//! edit that nobody looked at.
 
-use pickbox_raft_core::ids::Index;
 use pickbox_types::history_rows::{HistoryFilter, HistoryRow};
 use pickbox_types::name::RelPath;
 use pickbox_types::op::{Op, SeenVersion};
@@ -34,7 +37,9 @@ impl Engine {
             Some(ConflictKey::Lost(key)) => (None, Some(key)),
         };
         let mut room = PAGE_PATH_BYTES_MAX;
+        // The copies come first, so a page that begins in the history is past them.
         if row.is_none() {
+            // One more than fits, to learn whether there is a next page.
             for id in self.index.copies(copy, PAGE_MAX + 1)? {
                 let Some(line) = self.conflict_of_copy(id)? else { continue };
                 if !take_in(&mut page, line, ConflictKey::Copy(id), &mut room) {
@@ -87,7 +92,7 @@ impl Engine {
 
     fn side(&self, record: &Record) -> ConflictSide {
         ConflictSide {
-            index: made(record),
+            index: record.made(),
             author: self.author_name(record.author),
             body: record.body.clone(),
             mtime: (record.body != Body::Directory).then_some(record.attributes.mtime),
@@ -107,11 +112,13 @@ impl Engine {
                     (request.reply)(Answer::NotFound);
                     return Ok(());
                 };
-                let is_other = seen.is_some_and(|seen| seen != (made(&winner), made(&loser)));
-                if is_other || self.is_ahead(file)? || self.is_ahead(copy)? {
+                // The person has decided about other versions, so the decision could discard a newer edit.
+                let has_changed = seen.is_some_and(|seen| seen != (winner.made(), loser.made()));
+                if has_changed || self.is_ahead(file)? || self.is_ahead(copy)? {
                     (request.reply)(Answer::Changed);
                     return Ok(());
                 }
+                // With the versions, the log can refuse the decision if one of the files changes before it commits.
                 let file = SeenVersion { id: file, version: winner.version };
                 let copy = SeenVersion { id: copy, version: loser.version };
                 self.take_write(ApiWrite::new(request, Op::Resolve { file, copy, take }));
@@ -121,7 +128,7 @@ impl Engine {
         Ok(())
     }
 
-    /// The two files of the conflict at a path.
+    /// The winner and the copy of the conflict at a path, which may name either of them.
     fn conflict_at(&self, path: &RelPath) -> Result<Result<(FileId, FileId), Answer>, Fatal> {
         let Some(id) = self.index.resolve(path)? else { return Ok(Err(Answer::NotFound)) };
         let Some(record) = self.index.record(id)? else { return Ok(Err(Answer::NotFound)) };
@@ -131,6 +138,7 @@ impl Engine {
         Ok(match record.losing.as_slice() {
             [] => Err(Answer::NotFound),
             [line] => Ok((id, line.copy)),
+            // The file has several copies, so the person has to name the one that is meant.
             lines => {
                 let mut paths = Vec::new();
                 for line in lines.iter().take(NAMED_MAX) {
@@ -141,16 +149,12 @@ impl Engine {
         })
     }
 
-    /// Whether this folder has a newer version of a file than the log: then the person saw another one.
+    /// Whether this folder has an edit of a file that is on its way to the log. The person then saw that edit, not the
+    /// version that the decision would name.
     fn is_ahead(&self, id: FileId) -> Result<bool, Fatal> {
         let local = self.row_of(id)?;
         Ok(local.is_some_and(|local| self.pending.is_ahead(local)))
     }
-}
-
-/// The entry that made the current version of a file.
-fn made(record: &Record) -> Index {
-    record.made()
 }
 
 /// Adds a line to a page, and sets the key of the next page. Returns `false` when the page is full.
@@ -162,7 +166,9 @@ fn take_in(
 ) -> bool {
     let copy = line.copy.as_ref().map_or(0, |copy| copy.as_bytes().len());
     let bytes = line.path.as_bytes().len() + copy;
-    if page.conflicts.len() >= PAGE_MAX || (*room < bytes && !page.conflicts.is_empty()) {
+    // The first line is taken however long it is, or the listing could never get past it.
+    let is_too_long = *room < bytes && !page.conflicts.is_empty();
+    if page.conflicts.len() >= PAGE_MAX || is_too_long {
         return false;
     }
     *room = room.saturating_sub(bytes);

@@ -1,4 +1,8 @@
 //! Clients that read versions, and what stays open for them between two pieces.
+//!
+//! A client asks for each piece in a request of its own. Before the first piece, the whole file is checked against its
+//! hash, and perhaps fetched from another node. Keeping the file and the result of the check saves doing that for every
+//! piece.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,10 +20,11 @@ use super::version_check::VersionCheck;
 pub const CAT_PIECE_BYTES: u64 = 256 * 1024;
 /// Requests that may wait for a content.
 const WAITING_MAX: usize = 64;
-/// Contents that are being read. One that was fetched for a reader is stored nowhere else, and the history may evict
-/// its copy meanwhile.
+/// Contents that may be open: one for each draft and each waiting reader. Closing one early can lose it, since one that
+/// was fetched for a reader is stored nowhere else, and the history may evict its copy meanwhile.
 const OPEN_MAX: usize = DRAFTS_MAX + WAITING_MAX;
-/// Contents that stay open after their last piece, for a reader that needs them twice.
+/// Contents that stay open after their last piece, for a reader that needs them twice. They are few, because an open
+/// file keeps its disk space even when it is deleted.
 const FINISHED_MAX: usize = 8;
 /// A content is closed so long after its last use: the time that a client may be silent.
 const OPEN_MS: u64 = 60_000;
@@ -62,13 +67,16 @@ pub(super) struct OpenVersion {
     used_ms: u64,
     pub(super) check: VersionCheck,
     pub(super) source: Option<VersionFile>,
-    /// The files that turned out to have other bytes.
+    /// The files that turned out to have other bytes, so that the search does not return them again.
     pub(super) rejected: Vec<Stat>,
-    /// How often it was fetched since a piece of it could be read.
+    /// How often it was fetched since a piece of it could be read. The count ends a series of fetches that bring
+    /// nothing readable.
     pub(super) fetches: u8,
 }
 
 impl OpenVersion {
+    /// Whether the last piece was delivered. Asking for it is not enough: the check may still run, or a fetched file
+    /// may not have been read yet.
     fn is_finished(&self) -> bool {
         self.check.is_proven() && self.fetches == 0 && self.range.is_last()
     }
@@ -100,13 +108,13 @@ impl ContentRange {
         self.size.saturating_sub(self.offset) <= CAT_PIECE_BYTES
     }
 
-    /// Whatever a file has there.
+    /// Reads this range from a file, without checking the bytes.
     pub(super) fn read(&self, file: &File) -> Option<Vec<u8>> {
         let mut data = vec![0; self.len()];
         file.read_exact_at(&mut data, self.offset).ok().map(|()| data)
     }
 
-    /// That part of a content in memory.
+    /// Takes this range from a whole content in memory.
     pub(super) fn of(&self, whole: &[u8]) -> Option<Vec<u8>> {
         whole.get(usize::try_from(self.offset).ok()?..)?.get(..self.len()).map(<[u8]>::to_vec)
     }
@@ -123,7 +131,7 @@ impl ContentReads {
         !self.open.is_empty()
     }
 
-    /// Takes out what is known of a content, to read this range. The size counts too, since a client may name any.
+    /// Takes out what is known of a content, to read this range. [`Self::keep`] puts it back.
     pub(super) fn take(&mut self, range: ContentRange, used_ms: u64) -> OpenVersion {
         match self.position(range).and_then(|at| self.open.remove(at)) {
             Some(known) => OpenVersion { range, used_ms, ..known },
@@ -138,11 +146,15 @@ impl ContentReads {
         }
     }
 
-    fn position(&self, ContentRange { content, size, .. }: ContentRange) -> Option<usize> {
-        self.open.iter().position(|it| it.range.content == content && it.range.size == size)
+    /// The size has to match too: a client may name a wrong one, whose failed check must not affect other readers.
+    fn position(&self, range: ContentRange) -> Option<usize> {
+        self.open
+            .iter()
+            .position(|open| open.range.content == range.content && open.range.size == range.size)
     }
 
-    /// Puts it back. If too many are open, those with the oldest last use are closed.
+    /// Keeps a version open as the one that was used last. If too many are open, or too many finished, those with the
+    /// oldest last use are closed.
     pub(super) fn keep(&mut self, version: OpenVersion) {
         self.open.truncate(OPEN_MAX - 1);
         self.open.push_front(version);
@@ -195,7 +207,8 @@ impl ContentReads {
     }
 
     pub(super) fn take_waiting(&mut self, content: ContentId) -> VecDeque<WaitingReader> {
-        let (taken, others) = self.waiting.drain(..).partition(|it| it.range.content == content);
+        let (taken, others) =
+            self.waiting.drain(..).partition(|reader| reader.range.content == content);
         self.waiting = others;
         taken
     }

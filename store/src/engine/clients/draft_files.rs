@@ -1,4 +1,7 @@
-//! The files of drafts in staging.
+//! The open files of *drafts*, and the disk space that they may need.
+//!
+//! A draft is a file in staging (the daemon's directory beside the folder) that a client writes piece by piece, and
+//! then commits in a transaction. It begins empty, or is first *filled* with the bytes of a version.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +18,8 @@ use crate::engine::clients::pending_transactions::{PendingTransaction, StagedFil
 
 /// Drafts at a time; each has a file open.
 pub(in crate::engine) const DRAFTS_MAX: usize = 512;
-/// A draft that no request names for so long is removed. Clients pause for less.
+/// A draft that no request names for so long is removed, since its client has probably died. Living clients pause for
+/// less.
 pub(in crate::engine) const DRAFT_IDLE_MS: u64 = 60 * 60 * 1_000;
 
 /// All drafts of this run, and the transactions that use them.
@@ -35,10 +39,12 @@ pub(in crate::engine) struct Drafts {
 struct Draft {
     name: Name,
     file: File,
-    /// Whether it began with the blocks of another file.
+    /// Whether it began by sharing the blocks of another file (a reflink), which take no space until they are
+    /// overwritten.
     is_clone: bool,
     size: u64,
-    /// Bytes written: an upper bound for the disk space that it takes.
+    /// Bytes written so far, as an estimate of the disk space that it has taken. A range that is written twice counts
+    /// twice.
     written: u64,
     used_ms: u64,
 }
@@ -91,12 +97,17 @@ impl Drafts {
         self.all.len() >= DRAFTS_MAX
     }
 
-    /// Whether so many more bytes fit beside all drafts, which may have holes, and the node's own needs.
+    /// Whether `more` bytes fit beside all drafts and the space that the node needs for itself.
     pub(super) fn has_room_for(&self, more: u64, free_bytes: u64) -> bool {
         let sum =
-            |bytes: fn(&Draft) -> u64| self.all.values().map(bytes).fold(more, u64::saturating_add);
-        let held = sum(|draft| draft.written.min(draft.size)) - more;
-        fits(sum(|draft| draft.size), free_bytes.saturating_add(held))
+            |bytes: fn(&Draft) -> u64| self.all.values().map(bytes).fold(0, u64::saturating_add);
+        // Each draft counts with its full size, because its holes and shared blocks take space once they are written.
+        let needed = sum(|draft| draft.size).saturating_add(more);
+        // What the drafts have written is already missing from `free_bytes`, and would otherwise count twice. Rewrites
+        // inflate `written`, so it is capped at the size. A draft with holes can still get too much credit; if the disk
+        // then refuses a write, its client gets `NoSpace` all the same.
+        let taken = sum(|draft| draft.written.min(draft.size));
+        fits(needed, free_bytes.saturating_add(taken))
     }
 
     pub(super) fn next_id(&mut self) -> DraftId {
@@ -110,7 +121,7 @@ impl Drafts {
         self.all.insert(id, draft);
     }
 
-    /// Removes a draft; the name of its file.
+    /// Removes a draft, and returns the name of its file for the caller to delete.
     pub(super) fn remove(&mut self, id: DraftId) -> Option<Name> {
         self.all.remove(&id).map(|draft| draft.name)
     }
@@ -133,7 +144,7 @@ impl Drafts {
         }
     }
 
-    /// Writes into a draft; its new size.
+    /// Writes into a draft, and returns its new size.
     pub(super) fn write(
         &mut self,
         id: DraftId,
@@ -149,6 +160,7 @@ impl Drafts {
             log::warn!("event=draft_failed error=\"{error}\"");
             return Err(Answer::NoSpace);
         }
+        // An empty write does not extend the file, whatever its offset.
         if !data.is_empty() {
             draft.size = draft.size.max(offset + length_of(data));
             draft.written = draft.written.saturating_add(length_of(data));
@@ -190,7 +202,7 @@ impl Drafts {
         self.filling.push(fill);
     }
 
-    /// Takes out the one at a position of [`Self::ranges`].
+    /// Takes out the draft at a position of [`Self::ranges`].
     pub(super) fn take_fill(&mut self, position: usize) -> DraftFill {
         self.filling.remove(position)
     }
@@ -205,8 +217,11 @@ impl Drafts {
         let Some(draft) = self.all.get_mut(&fill.draft) else {
             return Err(Answer::File(FileAnswer::Not(FileRefusal::NoDraft)));
         };
+        // Writes only the pages that differ, so that a clone goes on sharing the others.
         let mut written = draft.file.update_at(piece, fill.range.offset);
         if fill.range.is_last() {
+            // Sets the exact size: the file that was cloned may be longer, and zeros at the end may have been left a
+            // hole.
             written = written.and_then(|()| Ok(draft.file.resize(fill.range.size)?));
         }
         if let Err(error) = written {
@@ -216,6 +231,7 @@ impl Drafts {
         fill.range.offset += length_of(piece);
         draft.size = fill.range.offset;
         draft.used_ms = now_ms;
+        // Shared blocks have taken no free space, so `has_room_for` must not give credit for them.
         draft.written = if draft.is_clone { 0 } else { draft.size };
         Ok(())
     }

@@ -1,8 +1,10 @@
-//! Drafts: files that clients write in staging before a transaction uses them.
+//! Drafts: files that clients write in staging before a transaction uses them. So a client that dies leaves no partial
+//! file in the folder.
 //!
-//! A draft has a temporary name, so the next start removes it. The log does not know it until a transaction
-//! takes it, which ends the draft. A draft that begins with a version [reads](super::version_reads) it like any client, one
-//! piece a pass. Where the file system can, it first shares the blocks of a file, and then writes only what differs.
+//! A draft has a temporary name, so the next start removes it. The log does not know it until a transaction takes it,
+//! which ends the draft. A draft that begins with a version is *filled* before its client gets the answer: it
+//! [reads](super::version_reads) the version like any client, one piece a pass. Where the file system can, it first
+//! shares the blocks of a file, and then writes only what differs.
 
 use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
@@ -20,7 +22,8 @@ use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 
 impl Engine {
-    /// Begins an empty draft, or one with the bytes of a version.
+    /// Begins an empty draft, or one with the bytes that a path had after an entry. `announced_bytes` is the size that
+    /// the client means to write, so that a lack of space shows before the upload.
     pub(in crate::engine) fn begin_draft(
         &mut self,
         request: Request,
@@ -59,6 +62,7 @@ impl Engine {
                 return Ok(());
             }
         };
+        // An empty version has no piece to copy.
         match version.filter(|(_, size)| *size > 0) {
             None => (request.reply)(Answer::File(FileAnswer::Draft(draft))),
             Some((content, size)) => {
@@ -70,10 +74,12 @@ impl Engine {
     }
 
     fn new_draft(&mut self, size: u64) -> Result<DraftId, Answer> {
+        // Each draft keeps a file open.
         if self.clients.drafts.is_full() {
             return Err(Answer::File(FileAnswer::Not(FileRefusal::TooMuch)));
         }
         if !self.has_room_for(size) {
+            // The history drops old versions in the background, so that another attempt may succeed.
             self.disk.history.make_room(size.saturating_add(LEFT_BYTES));
             return Err(Answer::NoSpace);
         }
@@ -81,6 +87,7 @@ impl Engine {
         let name = Name::made(format!("t.draft.{}", id.0));
         let file = self.disk.staging.create_new(&name).map_err(|error| {
             log::warn!("event=draft_failed error=\"{error}\"");
+            // The disk refused although it seemed to have room, perhaps for a quota. So the history has to shrink.
             self.disk.history.note_refusal(size);
             Answer::NoSpace
         })?;
@@ -99,6 +106,8 @@ impl Engine {
             VersionRead::Later => Ok(()),
             VersionRead::Refused(answer) => Err(answer),
             VersionRead::Piece(piece) => {
+                // Before the first piece, the draft clones a file that should have the version. Each verified piece is
+                // still compared with the clone, so a wrong byte there does no harm.
                 if range.offset == 0
                     && let Some(source) = self.version_file(range, &[])?
                 {
@@ -120,6 +129,8 @@ impl Engine {
             }
         };
         fill.answer(answer);
+        // No other reader needs the version. While its file is open it keeps its disk space, which the next drafts may
+        // need.
         if !self.is_wanted_in_staging(range.content) {
             // An open file keeps its blocks, which the next drafts may need.
             self.forget_open(range.content);
@@ -127,7 +138,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Does one step for one draft.
+    /// Copies one piece into the first draft that is not waiting for a fetch. One piece a pass keeps edits from
+    /// waiting.
     pub(in crate::engine) fn fill_drafts(&mut self) -> Result<(), Fatal> {
         let next = self.clients.drafts.ranges().position(|range| self.can_read(range));
         next.map(|at| self.clients.drafts.take_fill(at)).map_or(Ok(()), |fill| self.fill(fill))
@@ -167,6 +179,7 @@ impl Engine {
         match self.clients.drafts.write(id, offset, data, self.clock.now_ms) {
             Ok(size) => Answer::File(FileAnswer::Written(size)),
             Err(answer) => {
+                // The disk refused although it seemed to have room, perhaps for a quota. So the history has to shrink.
                 self.disk.history.note_refusal(size.saturating_add(more));
                 answer
             }
@@ -183,7 +196,8 @@ impl Engine {
         self.clients.drafts.read(id, offset, length, self.clock.now_ms)
     }
 
-    /// Ends a draft for a transaction: its bytes if they are no more than `bytes_max`, else its file.
+    /// Ends a draft for a transaction. Returns its bytes if they are no more than `bytes_max`, the room in the log
+    /// entry, and else its file, which has to be sent to the other nodes separately.
     pub(super) fn take_draft(
         &mut self,
         id: DraftId,

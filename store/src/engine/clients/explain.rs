@@ -1,4 +1,8 @@
-//! Lists all pending work with its explanations. Every report reads it from here.
+//! Lists all pending work with its explanations. `status`, `why`, `flush` and `wait` all read it from here, so they
+//! cannot disagree.
+//!
+//! The wording is in `pending/explanation.rs`, which does not know the engine: it gets its facts through
+//! `Circumstances`, implemented below.
 
 use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
@@ -15,7 +19,8 @@ use crate::engine::pending::reason::Wait;
 use crate::engine::state::Engine;
 use crate::placed::LocalId;
 
-/// The rows, and the files, that a report checks for stalls and alarms. The order puts those first that can be either.
+/// Most rows, and most files, that a report checks for stalls and alarms. Those that can be stalled or alarming are
+/// listed first.
 pub(in crate::engine) const CHECKED_MAX: usize = 32 * 1024;
 
 /// Something for which work is pending.
@@ -68,7 +73,8 @@ impl Circumstances for Engine {
         }
         let left_out = &self.sightings.left_out;
         let open = &self.sightings.open_for_writing;
-        // If the index fails, the next step of the engine fails too.
+        // Looking up the path is saved if no path has such an obstacle. An error of the index can be dropped here,
+        // since the next step of the engine fails too.
         if !(left_out.is_empty() && open.is_empty())
             && let Ok(Some(path)) = self.path_of_row(id)
         {
@@ -88,6 +94,7 @@ impl Circumstances for Engine {
     }
 
     fn outgoing(&self, id: LocalId) -> TransferState {
+        // A transfer that is not moving is reported as a stall if it lasts.
         let is_moving = self.sending(id).is_some_and(|sending| sending != Sending::Stalled)
             || self.databases.is_stuck(id);
         TransferState { text: self.why_on_offer(id), is_moving }
@@ -108,6 +115,8 @@ impl Engine {
     pub(in crate::engine) fn explain_row(&self, id: LocalId) -> Option<Explanation> {
         match self.pending.reason(id) {
             Some(reason) => Some(Explanation::of_row(id, reason, self)),
+            // A file that kept changing was sent as a copy. Until the file is compared with that copy, the log may lack
+            // a change although the row has no reason.
             None => self.contents.snapshots.has_ended(id).then(Explanation::of_sent_copy),
         }
     }
@@ -142,6 +151,7 @@ impl Engine {
 
     /// The work on its way to the log that [`Pending`](crate::engine::pending::Pending) has no record of.
     pub(super) fn other_outgoing(&self) -> impl Iterator<Item = PendingItem> + '_ {
+        // Rows that were sent as a copy and are yet to be compared again. One that has a reason is listed already.
         let copies = self.contents.snapshots.ended().into_iter();
         let copies = copies.filter(|id| self.pending.reason(*id).is_none()).map(PendingItem::Row);
         copies
@@ -150,7 +160,8 @@ impl Engine {
             .chain(self.has_files_to_untrack().then_some(PendingItem::Untracking))
     }
 
-    /// The files that wait since an entry up to `index`: first those with a reason, then those that wait for their turn.
+    /// The files that wait to be placed since an entry up to `index`. Those that are stuck for a reason come first, so
+    /// that a limit does not hide them behind those that only wait for their turn.
     pub(in crate::engine) fn pending_files(
         &self,
         index: Index,
@@ -178,8 +189,9 @@ impl Engine {
         self.explained(self.outgoing_items(), limit)
     }
 
-    /// The pending work in both directions, up to `limit` items of each, without the rows of the holds that await a
-    /// decision.
+    /// The pending work in both directions, up to `limit` items of each. It leaves out the holds that await a decision:
+    /// reports give each one line, and its many rows would use up the limit. The rows of a decided hold are ordinary
+    /// work again.
     pub(in crate::engine) fn items_outside_holds(
         &self,
         limit: usize,
@@ -210,6 +222,8 @@ impl Engine {
         let name = path.split().map(|(_, name)| name);
         for id in self.pending.ids() {
             let row = self.tables()?.shared(id)?;
+            // Working out a path costs several look-ups, so rows with another name are skipped. A row in quarantine may
+            // be shown under another name than its own.
             let may_match = row.is_none_or(|row| {
                 row.parent == LocalId::QUARANTINE || Some(&row.name) == name.as_ref()
             });
@@ -241,6 +255,7 @@ impl Engine {
     ) -> Result<Explanation, Fatal> {
         let path = match (item, self.awaited_by(item)?.1.first()) {
             (_, Some(awaited)) => self.path_of_item(*awaited)?,
+            // The file waits for no other work, but for the watcher to look at a name.
             (PendingItem::File(id), None)
                 if let Some(WaitReason::Look(parent, name)) = self.inbound.stuck.get(id) =>
             {
@@ -273,6 +288,7 @@ impl Engine {
             }
             PendingItem::Untracking => Ok(RelPath::root()),
             PendingItem::File(id) => match (self.index.path_of(id)?, self.row_of(id)?) {
+                // The log has deleted the file, so only its row still has a path.
                 (None, Some(local)) => self.shown_path(local),
                 (path, _) => Ok(path.unwrap_or_default()),
             },
@@ -284,12 +300,13 @@ impl Engine {
         if let Some(path) = self.home_path(id)? {
             return Ok(path);
         }
-        // A row that has lost its name can outlive that of its directory.
+        // A row that has lost its name can outlive the row of its directory. Then the directory's path is taken from
+        // the log.
         let Some(row) = self.row(id)? else { return Ok(RelPath::root()) };
         Ok(self
             .home_path_in_log(&row)?
             .and_then(|path| path.split())
-            .map_or_else(RelPath::root, |it| it.0)
+            .map_or_else(RelPath::root, |(directory, _)| directory)
             .join(&row.name))
     }
 }

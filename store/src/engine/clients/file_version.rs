@@ -1,4 +1,5 @@
-//! One version of a file, current or past.
+//! One type for a version of a file, whether it is current (a `Record`) or was replaced or deleted (a `HistoryRow`). So
+//! reads and restores treat both alike.
 
 use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
@@ -34,7 +35,8 @@ pub(super) fn content_of(body: &Body) -> (Option<ContentId>, u64) {
     }
 }
 
-/// The time that clients see. Directories have none, since each node has its own times for them.
+/// The modification time that clients see. Directories have none here: theirs changes with every file that is written
+/// into them, and is no part of a version.
 pub(super) fn mtime_of(body: &Body, mtime: Time) -> Option<Time> {
     (*body != Body::Directory).then_some(mtime)
 }

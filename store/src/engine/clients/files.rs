@@ -1,4 +1,7 @@
-//! Requests of clients about files by path: reads, and transactions on their way into the log.
+//! Requests of clients about files by path: reads, locks, and transactions on their way into the log.
+//!
+//! A transaction changes several paths in one entry, all or none. Small contents go into that entry. Larger ones come
+//! from *drafts*, files that the client has written in staging, and have to reach a majority of disks first.
 
 use std::collections::BTreeSet;
 
@@ -41,11 +44,14 @@ impl Engine {
         query: FileQuery,
     ) -> Result<(), Fatal> {
         match query {
+            // Deleting a snapshot may be the way to free the disk, so it must not be refused like other requests on a
+            // full one.
             FileQuery::Past(PastQuery::ChangeSnapshots(SnapshotChange::Delete(name)))
                 if self.is_short_of_space() =>
             {
                 self.delete_without_space(request, &name)
             }
+            // These are answered from the agreed state, so `read` first lets this node catch up with the cluster.
             FileQuery::Stat(_)
             | FileQuery::List { .. }
             | FileQuery::Draft { .. }
@@ -54,12 +60,14 @@ impl Engine {
             | FileQuery::Once(_)
             | FileQuery::Locks
             | FileQuery::Changes { after: None, .. } => self.read(request),
-            // Another node may have made the named versions a moment ago.
+            // These are checked against state that another node may have changed a moment ago: the level (the features
+            // that all members have), or the versions to restore.
             FileQuery::Transact(asked)
                 if asked.level() >= Level::RULES || asked.contents().any(Source::is_restored) =>
             {
                 self.read(request)
             }
+            // The log itself checks the conditions of the others, so they need no read.
             FileQuery::Transact(transaction) => self.transact(request, transaction),
             FileQuery::WriteDraft { draft, offset, data } => {
                 let answer = self.write_draft(draft, offset, &data);
@@ -120,6 +128,7 @@ impl Engine {
             let cannot = FileRefusal::Cannot(path.clone(), Refusal::NotADirectory);
             return Ok(FileAnswer::Not(cannot));
         }
+        // One more than fits, to learn whether there is a next page.
         let children = self.index.children(above.id, after, LISTING_MAX + 1)?;
         let more = children.len() > LISTING_MAX;
         let mut records = self.index.records_of(children.iter().map(|(_, id)| *id))?;
@@ -134,6 +143,7 @@ impl Engine {
 
     fn file_entry(&self, found: &PathEntry) -> Entry {
         let PathEntry { record, since, .. } = found;
+        // Only the folder itself has no record.
         let Some(Record { body, attributes, author, .. }) = record else {
             let body = Body::Directory;
             let author = String::new();
@@ -154,13 +164,14 @@ impl Engine {
         request: Request,
         asked: Transaction,
     ) -> Result<(), Fatal> {
-        // Before all checks, because a draft ends with its transaction even if that is refused.
+        // All contents are taken before any check, because a draft ends with its transaction even if that is refused.
         let mut refusal = None;
         let mut room = PUT_BYTES_MAX;
         let asked = asked.map(|source| match self.take_source(source, &mut room) {
             Ok(content) => content,
             Err(why) => {
                 refusal = Some(why);
+                // A placeholder, so that the remaining drafts are taken too.
                 FileContent::Here(self.incoming_bytes(Vec::new()))
             }
         });
@@ -172,8 +183,8 @@ impl Engine {
         self.transact_with(request, asked, BTreeSet::new())
     }
 
-    /// The same for a transaction whose contents are complete. The files in `returning` get former versions,
-    /// with their modes.
+    /// Checks and queues a transaction whose contents are all on this node. The files in `returning` get former
+    /// versions, with their modes.
     pub(in crate::engine) fn transact_with(
         &mut self,
         request: Request,
@@ -184,10 +195,12 @@ impl Engine {
             self.drop_contents(&asked);
             (request.reply)(answer);
         } else if asked.contents().any(|content| matches!(content, FileContent::Large(..))) {
+            // An entry must not name a content that could be lost with this one disk.
             self.offer_transaction(request, asked, returning);
         } else {
             let whole = asked.map(|content| match content {
                 FileContent::Here(new) => new,
+                // There is none in this branch.
                 FileContent::Large(..) => self.incoming_bytes(Vec::new()),
             });
             let write = ApiWrite::new(request, Op::Transact(whole));
@@ -210,7 +223,7 @@ impl Engine {
                     return Ok(FileContent::Large(file, self.new_attributes()));
                 }
             },
-            // Restores gather versions before.
+            // These two do not get here: a restore has replaced them by their bytes.
             Source::Version(path, _) => return Err(FileRefusal::NotFound(path)),
             Source::Past(_) => return Err(FileRefusal::NoDraft),
             Source::New(mode, source) => {
@@ -221,12 +234,14 @@ impl Engine {
         Ok(FileContent::Here(self.incoming_bytes(data)))
     }
 
-    /// The refusal of a transaction that the log would not accept, as far as this node knows.
+    /// Why a transaction must not be proposed, as far as this node knows: it does not fit into an entry, touches an
+    /// ignored path, which is not replicated, or makes an ignore file too long to take effect.
     fn refusal(&mut self, asked: &Transaction<FileContent>) -> Result<Option<Answer>, Fatal> {
         if asked.bytes(FileContent::bytes) > CHANGE_BYTES_MAX - CHANGE_FRAME_BYTES {
             return Ok(Some(Answer::File(FileAnswer::Not(FileRefusal::TooMuch))));
         }
         for step in &asked.steps {
+            // An ignore rule may apply to directories only.
             let is_directory = match step {
                 Step::MakeDirectory(_) => true,
                 Step::Put { content: FileContent::Here(new), .. } => new.body == Body::Directory,

@@ -1,15 +1,18 @@
-//! A flush: every change that was in the folder before the request is in the log (trap T28).
+//! Answers `flush`, which promises that every change that was in the folder before the request is in the log.
 //!
-//! A flush passes three stations. The *watcher* reads the kernel's queue to its end, looks at the paths
-//! that it noted, and reports so behind the last of those sightings (`Sighting::Flushed`). A look may
-//! lead to questions about other paths; then the watcher is asked once more. What is *undecided* then is
-//! what the flush waits for: the first proposal drafted afterwards decides each of these rows, or the row
-//! is found equal to the log. The *log* has all of it at the index of the answer. Later edits do not
-//! delay a flush that has passed the watcher. But if a file leaves its row meanwhile, the watcher is asked
-//! again, and the flush waits for the row that has the file then.
+//! The difficulty is that the engine may not have heard of such a change yet. So a flush takes three steps:
 //!
-//! One question to the watcher stands for all flushes that waited when it was asked, as with reads. A flush of one path
-//! waits only for the work that concerns it ([`super::awaited_files`]). Each service has questions of its own.
+//! 1. The engine puts a *question* to the watcher. The watcher reads the kernel's event queue to its end, looks at the
+//!    paths that it has noted, reports what it saw, and answers last. If the engine has asked for further looks
+//!    meanwhile, the question is repeated.
+//! 2. The work that is pending at the answer becomes the *items* of the flush, which is now *landing*. Later edits add
+//!    no items, or a busy folder would never be flushed. But if a file leaves its row, the watcher is asked again, and
+//!    the flush waits for the row that has the file then.
+//! 3. An item ends when a proposal that was drafted after the answer decides it, or when its row is found equal to the
+//!    log. When no item is left, the client gets the index at which the log has them all.
+//!
+//! One question stands for all flushes that waited when it was asked. A flush of one path waits only for the work that
+//! concerns that path. Questions are asked by *zone*: the whole folder, or the directory of one service.
 
 use std::collections::BTreeSet;
 
@@ -40,7 +43,8 @@ use crate::placed::LocalId;
 const NAMED_MAX: usize = 8;
 
 impl Engine {
-    /// Asks the watcher for a look. All such requests go through here, because a flush counts them.
+    /// Asks the watcher for a look. All such requests go through here, because the watcher may answer a flush's
+    /// question before it has done the look, and then that question has to be repeated.
     pub(in crate::engine) fn ask_watch(&mut self, ask: WatchRequest) {
         if let WatchRequest::Examine(path) | WatchRequest::Rescan(path) = &ask {
             self.clients.barriers.flushes.look_asked(path, self.order.services.zones());
@@ -48,14 +52,19 @@ impl Engine {
         self.out.push_back(Outgoing::Watch(ask));
     }
 
-    /// Accepts a flush.
+    /// Accepts a flush, or refuses it at once if it could not succeed.
     pub(in crate::engine) fn flush(&mut self, request: Request, below: RelPath, timeout_ms: u64) {
+        // Updates what the two checks below know about free space.
         self.is_short_of_space();
         if let Some(refusal) = self.halted_answer(Activity::Flush) {
             (request.reply)(refusal);
         } else if self.waits_for_space() && self.index.services().position_above(&below).is_none() {
+            // On a full disk, only the writer of a service gets past the halts: it goes on sending, so that the service
+            // loses no changes. That exception covers no path outside the services.
             (request.reply)(Answer::NoSpace);
         } else if let Some(refusal) = self.unreported_answer(&below) {
+            // A change below the path was undone since the last flush, because only another host may write there. It
+            // will never reach the log, so one flush has to fail, as `fsync` does after a lost write.
             (request.reply)(refusal);
         } else if self.clients.barriers.flushes.len() >= FLUSHES_MAX {
             (request.reply)(Answer::Busy);
@@ -68,7 +77,8 @@ impl Engine {
     /// Asks the watcher on behalf of all flushes that arrived in this pass.
     fn ask_for_flushes(&mut self) {
         if self.misses_rules() {
-            // Paths that the missing rules may ignore are left alone meanwhile, so the log may lack them.
+            // The content of an ignore file has not arrived. The paths that it may ignore are not sent meanwhile, so the
+            // log may lack changes for which no work is pending.
             return;
         }
         for (id, zone) in self.clients.barriers.flushes.next_questions(self.order.services.zones())
@@ -77,7 +87,7 @@ impl Engine {
         }
     }
 
-    /// The watcher was too busy to take a request.
+    /// Arranges for the repetition of a request that the watcher was too busy to take.
     pub(in crate::engine) fn not_taken(&mut self, ask: &WatchRequest) {
         match ask {
             WatchRequest::Flush(question) | WatchRequest::FlushService(question, _) => {
@@ -89,6 +99,8 @@ impl Engine {
             WatchRequest::Services(_) => self.tell_watcher_services(),
             WatchRequest::ReportOpenDatabases => self.databases.is_watcher_told = false,
             WatchRequest::Examine(_) | WatchRequest::Rescan(_) => {
+                // The path is not remembered: a look at the root scans the whole folder. The path may be a file from
+                // before the node joined, so the comparison of those files with the log waits for the scan.
                 let look = Look::until(self.clock.now_ms + LOOK_MS);
                 self.pending.await_look(LocalId::ROOT, Look { delays_adoption: true, ..look });
             }
@@ -105,26 +117,31 @@ impl Engine {
             }
             Question::Cut(number) if self.cuts.awaits_answer(number) => self.ask_watch(ask.clone()),
             Question::Round(number) => self.round_not_taken(number),
-            // Scrubs ask again after a while, and that attempt to take a cut has ended.
+            // Scrubs ask again after a while. A cut that awaits no answer belongs to an attempt that has ended.
             Question::Rot(_) | Question::FolderCheck(_) | Question::Cut(_) => {}
         }
     }
 
-    /// Takes the question that the watcher has answered, unless it has to be asked again.
+    /// Takes the question that the watcher has answered. `None` if no flush waits for it any more, or if the answer
+    /// does not cover all earlier changes and the watcher has to be asked again.
     fn close_question(&mut self, id: u64) -> Result<Option<WatcherQuestion>, Fatal> {
         let Some(question) = self.clients.barriers.flushes.question(id) else { return Ok(None) };
         let zone = question.zone;
         let misses_rules = self.misses_rules();
         if !misses_rules {
-            // It stays out meanwhile, because these steps may ask for looks.
-            for below in question.waiting.iter().map(|it| it.below.clone()).collect::<Vec<_>>() {
+            // The question is taken only afterwards, because these steps may ask for looks, which must outdate it.
+            let paths: Vec<_> = question.waiting.iter().map(|flush| flush.below.clone()).collect();
+            for below in paths {
+                // The deletion of a file that a database's copy needs is put off. A flush has to include it.
                 self.end_lingering(&self.scope_of(&below)?)?;
             }
             self.end_waits_for_watcher(zone)?;
         }
         let flushes = &mut self.clients.barriers.flushes;
         match flushes.take_question(id) {
+            // While the content of an ignore file is missing, changes that it may ignore are not pending work.
             Some(question) if misses_rules => flushes.ask_again(question.waiting),
+            // A look was asked for after the question, and may reveal a change from before the flush.
             Some(question) if question.is_outdated => {
                 let id = flushes.question_for(zone, question.waiting);
                 self.out.push_back(self.order.services.flush_request(Question::Flush(id), zone));
@@ -134,7 +151,8 @@ impl Engine {
         Ok(None)
     }
 
-    /// The watcher has reported everything that was written before it was asked.
+    /// Takes the watcher's answer to the question `number`: it has reported everything that was written before. Fixes
+    /// the items that each flush of that question waits for.
     pub(in crate::engine) fn flushed(
         &mut self,
         number: u64,
@@ -142,24 +160,27 @@ impl Engine {
     ) -> Result<(), Fatal> {
         let Some(question) = self.close_question(number)? else { return Ok(()) };
         let review = self.guard_flushed(question.zone)?;
+        // The proposal in flight was drafted before the answer, so it may carry older versions of the rows.
         let serial = self
             .outbound
             .in_flight
             .as_ref()
-            .map_or(self.outbound.last_serial, |it| it.proposal.serial);
+            .map_or(self.outbound.last_serial, |in_flight| in_flight.proposal.serial);
         self.follow_departed(number, question.zone, serial)?;
         if question.waiting.is_empty() {
             return Ok(());
         }
         for waiting in &question.waiting {
+            // A write may have left the times of a file unchanged. Rereading such files makes them pending work.
             self.read_doubts_below(&self.scope_of(&waiting.below)?)?;
         }
         let pending: Vec<_> = self.outgoing_items().collect();
-        // They are looked up once, however many paths are flushed.
+        // The paths of the pending work are looked up once, however many paths are flushed.
         let mut paths_of = Vec::new();
         for (asked, waiting) in by_path(question.waiting) {
             let below = self.scope_of(&asked)?;
             if !question.zone.covers(self.order.services.zones().at(&below)) {
+                // The answer is only about one service, but the path may lead out of it, as through a symlink.
                 self.clients.barriers.flushes.widen(waiting);
                 continue;
             }
@@ -179,6 +200,8 @@ impl Engine {
                     .filter(|(_, paths)| paths.iter().any(|path| path.overlaps(&below)));
                 items.extend(concerned.map(|(item, _)| item));
             }
+            // The watcher counts all open files, but names only some. An unnamed one may be below the path, so only
+            // those that are known to be elsewhere are subtracted.
             let paths: Vec<_> =
                 flushed.open.iter().filter(|path| path.overlaps(&below)).cloned().collect();
             let elsewhere = flushed.open.len() - paths.len();
@@ -203,12 +226,13 @@ impl Engine {
         Ok(())
     }
 
-    /// What a flush of a path waits for. A symlink may lead anywhere.
+    /// The path whose changes a flush of `below` waits for: the whole folder if there is a symlink on the way, since
+    /// that may lead anywhere.
     fn scope_of(&self, below: &RelPath) -> Result<RelPath, Fatal> {
         Ok(if self.has_symlink(below)? { RelPath::root() } else { below.clone() })
     }
 
-    /// Decides what was put off in case the watcher had more to report.
+    /// Decides what was put off in case the watcher had more to report. It has now reported all.
     fn end_waits_for_watcher(&mut self, zone: Zone) -> Result<(), Fatal> {
         // A file that left its place and was not found by now was deleted.
         for id in self.pending.missing_until(u64::MAX) {
@@ -216,29 +240,35 @@ impl Engine {
                 self.end_missing(id)?;
             }
         }
+        // A file in quarantine may have an edit from before the flush, which the log can only get once it is found.
         self.claim_files()?;
         for id in self.pending.quarantined().collect::<Vec<_>>() {
             if let Some(row) = self.row(id)?.filter(|row| row.parent == LocalId::QUARANTINE) {
                 self.sweep_one(id, row)?;
             }
         }
+        // A scan of the folder is owed, as after a request that the watcher did not take. It may find earlier changes.
         if self.pending.end_look(LocalId::ROOT) {
             self.ask_watch(WatchRequest::Rescan(RelPath::root()));
         }
         Ok(())
     }
 
-    /// Lets the flushes that seek files wait for the rows that have them at the watcher's answer to `question`.
+    /// Finds the files that left their rows while a flush waited for those, as by a rename over another file, and lets
+    /// the flush wait for their new rows. Otherwise it would succeed without their changes.
     fn follow_departed(&mut self, question: u64, zone: Zone, serial: Serial) -> Result<(), Fatal> {
         let mut landing = std::mem::take(&mut self.clients.barriers.flushes.landing);
         for flush in &mut landing {
             let is_answered = zone.covers(self.order.services.zones().at(&flush.below));
-            if !is_answered || !flush.seeks_files() || question <= flush.departed.question {
+            // A question from before the last departure may be answered before the watcher has seen the new place.
+            let is_too_early = question <= flush.departed.question;
+            if !is_answered || !flush.seeks_files() || is_too_early {
                 continue;
             }
             for file in std::mem::take(&mut flush.departed).files {
                 let Some(id) = self.tables()?.of_inode(file.ino)? else { continue };
                 let seen = self.row(id)?.and_then(|row| row.seen);
+                // The number alone proves nothing: the file may be deleted, and its inode number used again.
                 if seen.is_some_and(|seen| seen.stat.same_inode(&file)) {
                     flush.items.insert(PendingItem::Row(id));
                 }
@@ -251,7 +281,8 @@ impl Engine {
         Ok(())
     }
 
-    /// A flush waits for these: a series of deletions ends, and a file that rests or a database that was locked is read.
+    /// Ends the delays of rows that a flush waits for: a database that was locked is tried again, deletions are weighed
+    /// without waiting for more of them, and a file that *rests* to space out its versions is read now.
     fn hurry(&mut self, items: &BTreeSet<PendingItem>) -> Result<(), Fatal> {
         for item in items {
             let PendingItem::Row(id) = *item else { continue };
@@ -270,19 +301,22 @@ impl Engine {
     pub(in crate::engine) fn flushes_pass(&mut self) -> Result<(), Fatal> {
         for mut landing in std::mem::take(&mut self.clients.barriers.flushes.landing) {
             if self.misses_rules() {
-                // Its items may count as ignored now, although they are not in the log.
+                // The content of an ignore file is missing, so items may count as ignored although the log lacks them.
                 self.clients.barriers.flushes.ask_again(landing.waiting);
                 continue;
             }
             if self.deletions.reviews.delays(landing.review) {
-                // Its held items may yet be released, and then it has to wait for them.
+                // The holds are being reviewed. Held items may yet be released, and then the flush has to wait for them.
                 self.clients.barriers.flushes.landing.push(landing);
                 continue;
             }
             if self.has_files_to_untrack() {
-                // They follow from the rules and renames that it has waited for.
+                // Files that are now ignored have to leave the log's tree. That follows from the ignore rules and
+                // renames that the flush has waited for, so it counts as an earlier change.
                 landing.items.insert(PendingItem::Untracking);
             }
+            // Drops the items that are done, or that the answer names instead of waiting for them. One item that waits
+            // is enough to keep the flush, so the rest is left for a later pass.
             while let Some(item) = landing.items.first().copied() {
                 match self.explain(item).map_or(FlushRule::Passes, |why| why.flush) {
                     FlushRule::Passes => {}
@@ -296,17 +330,12 @@ impl Engine {
                 }
                 landing.items.remove(&item);
             }
-            // What was written at the path of a missing folder is in no log.
-            if !landing.items.is_empty()
-                || landing.seeks_files()
-                || self.cuts.owes(&landing.below, landing.cut)
-                || !self.is_folder_at_its_path()
-            {
+            if self.has_to_wait(&landing) {
                 self.clients.barriers.flushes.landing.push(landing);
                 continue;
             }
             if !landing.unreadable.iter().all(|path| self.sightings.left_out.contains(path)) {
-                // The answer would not name such a path any more, so its changes have to be waited for.
+                // A path has become readable. The answer would no longer name it, and no item stands for its changes.
                 self.clients.barriers.flushes.ask_again(landing.waiting);
                 continue;
             }
@@ -318,18 +347,32 @@ impl Engine {
         Ok(())
     }
 
+    /// Whether the log may still lack a change that a landing flush has to include.
+    fn has_to_wait(&self, flush: &PendingFlush) -> bool {
+        !flush.items.is_empty()
+            // A file has left its row, and its new row is not known yet.
+            || flush.seeks_files()
+            // The changes of a service are no items: they reach the log in the cut that the flush has demanded.
+            || self.cuts.owes(&flush.below, flush.cut)
+            // What was written at the path of a missing folder is in no log.
+            || !self.is_folder_at_its_path()
+    }
+
     /// What a flush does about a row.
     pub(in crate::engine) fn flush_rule(&self, id: LocalId) -> FlushRule {
         self.explain_row(id).map_or(FlushRule::Passes, |why| why.flush)
     }
 
-    /// The answer to a flush that has nothing left to wait for.
+    /// The answer to a flush that has nothing left to wait for. It is a success only if nothing was passed over: open
+    /// files, held changes and unreadable paths are not in the log, and make it `Partial`.
     fn flush_answer(
         &mut self,
         flush: &PendingFlush,
         mut open: PathSample,
     ) -> Result<Answer, Fatal> {
         let PendingFlush { asked, below, cut, .. } = flush;
+        // A service's directory that is not replicated, as when it is ignored, has no pending work. A success would
+        // tell the service that its data is safe.
         if let Some(text) = self.unreplicated_service(below)? {
             return Ok(Answer::Blocked(text));
         }
@@ -337,6 +380,7 @@ impl Engine {
         for path in self.unreadable_at(below) {
             unreadable.add(path.clone(), NAMED_MAX);
         }
+        // What a program writes onto a mount in the folder is never replicated.
         self.review_mounts()?;
         let mounts = self.mounts_hiding(asked)?;
         let has_mounts = !mounts.is_empty();
@@ -345,7 +389,8 @@ impl Engine {
         }
         let mut lacks_cut = false;
         for (directory, why) in self.cuts.refusals(below, *cut) {
-            // A move goes on in spite of open files, since the stop of the service helps with those.
+            // The cuts of this service keep failing. A move of the service goes on in spite of open files, since
+            // stopping the service helps with those. So only a trouble that a stop cannot cure counts as unreadable.
             let sample = if why == CutTrouble::Unreadable { &mut unreadable } else { &mut open };
             sample.add(directory.clone(), NAMED_MAX);
             lacks_cut = true;
@@ -354,8 +399,12 @@ impl Engine {
         let index = self.index.position().index;
         let held = self.held_by_name(below)?;
         if open.count + held.count + unreadable.count == 0 {
-            let fence = self.writers.fence_at(below, Reach::Entry).filter(|_| !below.is_root());
-            return Ok(fence.cloned().map_or(Answer::Flushed(index), Answer::Fenced));
+            return Ok(match self.writers.fence_at(below, Reach::Entry) {
+                // Only another host may write at this path, so what the client wrote there is not replicated. A flush
+                // of the whole folder is exempt: it fails only after a change was really undone.
+                Some(fence) if !below.is_root() => Answer::Fenced(fence.clone()),
+                _ => Answer::Flushed(index),
+            });
         }
         let has_overwrites = held.count > 0 && self.deletions.held.holds_overwrites(&self.pending);
         Ok(Answer::Partial(Box::new(Partial {
@@ -371,13 +420,15 @@ impl Engine {
 
     /// The paths that concern `below` and should be replicated, but are not.
     fn unreadable_at(&self, below: &RelPath) -> impl Iterator<Item = &RelPath> {
+        // Special files, such as sockets, and other file systems are never replicated, so they fail no flush. The
+        // mounts that hide replicated files are added by the caller.
         let should_be = |why| !matches!(why, LeftOut::Special | LeftOut::Beyond | LeftOut::Mounted);
         let all = self.sightings.left_out.iter();
         all.filter(move |(path, why)| path.overlaps(below) && should_be(**why))
             .map(|(path, _)| path)
     }
 
-    /// The held deletions and overwrites that concern a path.
+    /// Counts the held deletions and overwrites that concern a path, and names the first ones.
     fn held_by_name(&self, below: &RelPath) -> Result<PathSample, Fatal> {
         let mut held = PathSample::default();
         for id in self.pending.holds().flat_map(|number| self.pending.held_in(number)) {
@@ -393,9 +444,12 @@ impl Engine {
 
     /// Ends the flushes that have waited too long, with the reason.
     pub(in crate::engine) fn flushes_tick(&mut self) -> Result<(), Fatal> {
+        // A halt that refuses new flushes also ends the waiting ones.
         if let Some(refusal) = self.halted_answer(Activity::Flush) {
             self.give_up_flushes(&refusal);
         }
+        // Nothing commits without a leader. Flushes that still wait for the watcher stay, since they may turn out to
+        // need no commit.
         if self.has_no_leader_for(NO_LEADER_MS) {
             for flush in std::mem::take(&mut self.clients.barriers.flushes.landing) {
                 flush.answer(&Answer::NoQuorum);
@@ -408,7 +462,7 @@ impl Engine {
         Ok(())
     }
 
-    /// What a flush is waiting for.
+    /// What a flush is waiting for, as the message of its timeout. Causes that stop all work come before single files.
     fn flush_delay(&self, below: &RelPath) -> Result<String, Fatal> {
         if let Err(halt) = self.gates().check(Activity::Propose) {
             return Ok(self.halt_line(halt));

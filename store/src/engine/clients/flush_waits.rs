@@ -1,4 +1,14 @@
-//! Flush requests from their arrival to their answer.
+//! Keeps `flush` requests from their arrival to their answer. A flush promises that all earlier changes of the folder
+//! are in the log.
+//!
+//! Each request is in one of three places:
+//!
+//! 1. `waiting`: for the next *question*, which asks the watcher to report all that has happened so far.
+//! 2. `asked`: for the answer to such a question. A question is about a *zone*: the whole folder, or one service's
+//!    directory.
+//! 3. `landing`: for the commit of the work that was pending at the answer.
+//!
+//! A new flush never joins a question that is out, since the watcher may have answered that before the client's write.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +34,8 @@ pub(super) struct FlushRequest {
     /// Only changes that concern this path count.
     pub(super) below: RelPath,
     until_ms: u64,
-    /// Whether its path may lead out of the service that it is in.
+    /// Whether its path may lead out of the service that it is in, as through a symlink. It then needs a question about
+    /// the whole folder.
     is_wide: bool,
 }
 
@@ -49,7 +60,8 @@ pub(super) struct WatcherQuestion {
     id: u64,
     /// The part of the folder that it is about.
     pub(super) zone: Zone,
-    /// Whether a look there was requested after it.
+    /// Whether a look in that zone was requested after the question. The look may find earlier changes after the
+    /// answer, so the question has to be repeated.
     pub(super) is_outdated: bool,
     /// The flushes that it stands for.
     pub(super) waiting: Vec<FlushRequest>,
@@ -67,21 +79,21 @@ pub(super) struct PendingFlush {
     pub(super) items: BTreeSet<PendingItem>,
     /// The number of the question that the watcher answered.
     pub(super) question: u64,
-    /// The review of the holds that has to end before it can tell what is held.
+    /// The review of the holds that has to end first, since it may release changes that the flush then has to wait for.
     pub(super) review: ReviewNumber,
-    /// Only proposals with a higher number were drafted after the watcher's answer.
+    /// Only proposals with a higher number were drafted after the watcher's answer. Others may carry older versions.
     pub(super) serial: Serial,
     /// Files that are not in the log because programs have them open.
     pub(super) open: PathSample,
     /// Paths that could not be read at the watcher's answer. No item stands for their changes.
     pub(super) unreadable: Vec<RelPath>,
     pub(super) departed: Departed,
-    /// The number under which it has demanded cuts.
+    /// The number under which it has demanded cuts of the services below its path, whose changes are not among `items`.
     pub(super) cut: u64,
 }
 
-/// Files that left their rows while a flush waited for those. Each is gone, or waits in another row: it was renamed over
-/// another file, or exchanged with one.
+/// Files that left their rows while a flush waited for those. Each is gone, or waits in another row: it was renamed
+/// over another file, or exchanged with one. The flush has to follow it there, or it would succeed without its change.
 #[derive(Debug, Default)]
 pub(super) struct Departed {
     pub(super) files: Vec<Stat>,
@@ -92,7 +104,8 @@ pub(super) struct Departed {
 }
 
 impl PendingFlush {
-    /// Whether it only has to learn where the departed files are.
+    /// Whether the flush only has to learn where the departed files are. That is asked when all items are done, so that
+    /// one question finds the files of them all.
     pub(super) fn seeks_files(&self) -> bool {
         self.items.is_empty() && !self.departed.files.is_empty()
     }
@@ -128,28 +141,32 @@ impl Flushes {
         self.waiting.push(FlushRequest { request, below, until_ms, is_wide: false });
     }
 
-    /// Begins a question for each zone that needs one and has none out. Returns their numbers.
+    /// Begins a question for each zone that needs one and has none out. Returns their numbers and zones.
     pub(super) fn next_questions(&mut self, zones: &Zones) -> Vec<(u64, Zone)> {
-        let seeking =
-            self.landing.iter().filter(|it| it.seeks_files()).map(|it| zones.at(&it.below));
+        let seeking = self
+            .landing
+            .iter()
+            .filter(|flush| flush.seeks_files())
+            .map(|flush| zones.at(&flush.below));
         let mut needed: BTreeSet<_> =
-            self.waiting.iter().map(|it| it.zone(zones)).chain(seeking).collect();
-        needed.retain(|zone| self.asked.iter().all(|it| it.zone != *zone));
+            self.waiting.iter().map(|flush| flush.zone(zones)).chain(seeking).collect();
+        needed.retain(|zone| self.asked.iter().all(|question| question.zone != *zone));
         let begin = |zone| {
-            let waiting = self.waiting.extract_if(.., |it| it.zone(zones) == zone).collect();
+            let waiting = self.waiting.extract_if(.., |flush| flush.zone(zones) == zone).collect();
             (self.question_for(zone, waiting), zone)
         };
         needed.into_iter().map(begin).collect()
     }
 
-    /// The number of a new question for these flushes.
+    /// Notes a new question for these flushes, and returns its number.
     pub(super) fn question_for(&mut self, zone: Zone, waiting: Vec<FlushRequest>) -> u64 {
         self.last_id += 1;
         self.asked.push(WatcherQuestion { id: self.last_id, zone, is_outdated: false, waiting });
         self.last_id
     }
 
-    /// The watcher is asked to look at a path, and may answer the questions before it has done so.
+    /// Marks the questions about a path as outdated: the watcher is asked to look at the path, and may answer them
+    /// before it has done so.
     pub(super) fn look_asked(&mut self, path: &RelPath, zones: &Zones) {
         #[cfg(test)]
         {
@@ -162,7 +179,8 @@ impl Flushes {
 
     /// Lets flushes wait for the next question about the whole folder.
     pub(super) fn widen(&mut self, flushes: Vec<FlushRequest>) {
-        self.waiting.extend(flushes.into_iter().map(|it| FlushRequest { is_wide: true, ..it }));
+        self.waiting
+            .extend(flushes.into_iter().map(|flush| FlushRequest { is_wide: true, ..flush }));
     }
 
     /// The question with this number, if it is out.
@@ -180,19 +198,20 @@ impl Flushes {
         self.waiting.extend(flushes);
     }
 
-    /// Lets the flushes that concern a directory begin again, because its changes take another way from now on.
+    /// Lets the flushes that concern a service's directory begin again, because its changes switch between cuts and
+    /// single files. What the flushes wait for would no longer stand for those changes.
     pub(in crate::engine) fn begin_again_at(&mut self, directory: &RelPath) {
-        let concerned = self.landing.extract_if(.., |it| it.below.overlaps(directory));
-        self.waiting.extend(concerned.flat_map(|it| it.waiting));
+        let concerned = self.landing.extract_if(.., |flush| flush.below.overlaps(directory));
+        self.waiting.extend(concerned.flat_map(|flush| flush.waiting));
     }
 
-    /// Removes the flushes for which `is_it` holds, wherever they wait.
-    fn take(&mut self, is_it: impl Fn(&FlushRequest) -> bool) -> Vec<FlushRequest> {
+    /// Removes the flushes for which `is_meant` holds, wherever they wait.
+    fn take(&mut self, is_meant: impl Fn(&FlushRequest) -> bool) -> Vec<FlushRequest> {
         let asked = self.asked.iter_mut().map(|asked| &mut asked.waiting);
         let landing = self.landing.iter_mut().map(|landing| &mut landing.waiting);
         let mut taken = Vec::new();
         for waiting in std::iter::once(&mut self.waiting).chain(asked).chain(landing) {
-            taken.extend(waiting.extract_if(.., |flush| is_it(flush)));
+            taken.extend(waiting.extract_if(.., |flush| is_meant(flush)));
         }
         self.landing.retain(|landing| !landing.waiting.is_empty());
         taken
@@ -202,16 +221,19 @@ impl Flushes {
     pub(super) fn take_late(&mut self, now_ms: u64) -> Vec<FlushRequest> {
         let late = self.take(|flush| flush.until_ms <= now_ms);
         if !late.is_empty() {
-            // A question without flushes must not delay the next one.
+            // A zone has one question at a time, so one whose flushes have all timed out would delay the next.
             self.asked.retain(|asked| !asked.waiting.is_empty());
         }
         late
     }
 
-    /// Refuses the flushes that concern a directory. Returns whether one of them was of more than that.
+    /// Refuses the flushes that concern a directory in which a change was undone. Returns whether one of them was of
+    /// the whole folder or a path above the directory. If none was, the caller has to fail the next such flush, which
+    /// would otherwise never learn of the loss.
     pub(in crate::engine) fn give_up_at(&mut self, directory: &RelPath, answer: &Answer) -> bool {
         let taken = self.take(|flush| flush.below.overlaps(directory));
-        let is_wider = taken.iter().any(|it| it.below.is_root() || !it.below.is_within(directory));
+        let is_wider =
+            taken.iter().any(|flush| flush.below.is_root() || !flush.below.is_within(directory));
         reply_all(taken, answer);
         is_wider
     }
@@ -237,9 +259,10 @@ impl Flushes {
         self.landing.iter().any(|landing| landing.items.contains(&PendingItem::Row(id)))
     }
 
-    /// A row does not have this file any more.
+    /// Notes that a row no longer has this file, so that the flushes that wait for the row look for the file elsewhere.
     pub(in crate::engine) fn file_departed(&mut self, id: LocalId, file: &Stat) {
         for PendingFlush { items, departed, .. } in &mut self.landing {
+            // Only the first file that leaves a row is from before the flush. Following later ones might never end.
             if items.contains(&PendingItem::Row(id)) && departed.rows.insert(id) {
                 departed.files.push(*file);
                 departed.question = self.last_id;
@@ -247,8 +270,11 @@ impl Flushes {
         }
     }
 
-    /// These rows are in the log, by the proposal with this number. `satisfies` tells whether the version of a row is
-    /// new enough for the question with a number.
+    /// Ends the waits for rows that the proposal `serial` has brought into the log.
+    ///
+    /// A proposal counts only for flushes that the watcher answered before it was drafted. Even then it may carry an
+    /// earlier copy of a file that keeps changing: `satisfies` tells whether the version of a row is new enough for the
+    /// question with a number.
     pub(in crate::engine) fn landed(
         &mut self,
         rows: &[LocalId],
@@ -262,7 +288,8 @@ impl Flushes {
         }
     }
 
-    /// The same for work whose version is always new enough.
+    /// Ends the waits for work that the proposal `serial` has brought into the log, if it was drafted after the
+    /// watcher's answer. This is for work that is never sent from an earlier copy.
     pub(in crate::engine) fn items_landed(
         &mut self,
         items: impl Iterator<Item = PendingItem>,

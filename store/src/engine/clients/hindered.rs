@@ -1,5 +1,8 @@
-//! What the folder [shows](super::shown) but for holds, databases in use and mounts that hide files. These can last for
-//! days, on all hosts at once, and `pickbox once` has to run its job somewhere.
+//! Works out how much of the log the folder shows, apart from three *hindrances*: holds, databases that programs have
+//! in use, and mounts that hide files.
+//!
+//! These can last for days, on all hosts at once. If `pickbox once` waited for a folder that lacks nothing, no host
+//! would run its job. So the status says up to which entry the folder has everything else.
 
 use std::collections::BTreeSet;
 
@@ -18,23 +21,31 @@ use crate::sqlite::placing::DatabaseWait;
 const FILES_MAX: usize = 256;
 
 impl Engine {
-    /// `None` if nothing of that kind keeps the folder behind, or if the node cannot vouch for the rest.
+    /// The entry up to which the folder lacks only hindered files. `None` if there is no hindrance, or if the node
+    /// cannot speak for the other files.
     pub(super) fn hindered(&mut self) -> Result<Option<Hindered>, Fatal> {
         let position = self.index.position().index;
         let has_mounts = !self.mounts.hiding().is_empty();
-        if self.placed_index() == position && !has_mounts
-            || !self.folder_progress()?.can_vouch
+        // A mount hinders even if everything is placed, since programs cannot see the files beneath it.
+        if self.placed_index() == position && !has_mounts {
+            return Ok(None);
+        }
+        // The rows may not describe the disk, or the folder is behind or missing for a reason that excuses nothing.
+        if !self.folder_progress()?.can_vouch
             || !self.may(Activity::Place)
             || !self.is_folder_at_its_path()
         {
             return Ok(None);
         }
         let unplaced = self.pending_files(position).map(|(id, _)| id);
+        // The paths of the databases and mounts, and the lacking files that have no excuse of their own.
         let mut paths = BTreeSet::new();
         let mut others = Vec::new();
         let mut has_held = false;
+        // An outdated file is one whose new version waits behind an undecided change of this disk, such as a held one.
         for id in unplaced.chain(self.inbound.outdated.all().map(|(_, id)| id)) {
             if self.waits_for_unmount(id)? {
+                // Its mount point is added to the paths below.
                 continue;
             }
             if self.row_of(id)?.is_some_and(|row| self.pending.is_held(row)) {
@@ -53,7 +64,8 @@ impl Engine {
         paths.extend(self.mounts.hiding().iter().cloned());
         let mut shown = position;
         for id in others {
-            // It may wait for the name of a database, or be a directory above a database or a mount.
+            // A file that overlaps a hindered path is excused too: it may wait for the name of a database, or be a
+            // directory above a database or a mount. Any other limits the answer to the entry before its change.
             let path = self.path_of_item(PendingItem::File(id))?;
             if !paths.iter().any(|hindered| hindered.overlaps(&path)) {
                 shown = shown.min(self.lacks_since(id).map_or(position, Index::previous));
@@ -63,12 +75,14 @@ impl Engine {
         Ok(Some(Hindered { shown_index: shown.get(), databases }))
     }
 
+    /// Whether a file is a database that programs keep from being replaced. Waits that end by themselves do not count.
     fn waits_for_programs(&self, id: FileId) -> Result<bool, Fatal> {
-        Ok(matches!(
-            self.inbound.stuck.get(id),
-            Some(WaitReason::DatabaseInUse(DatabaseWait::Hindered(_), _))
-        ) || self
-            .row_of(id)?
-            .is_some_and(|row| self.databases.awaits_close(row, self.clock.now_ms)))
+        if let Some(WaitReason::DatabaseInUse(DatabaseWait::Hindered(_), _)) =
+            self.inbound.stuck.get(id)
+        {
+            return Ok(true);
+        }
+        let row = self.row_of(id)?;
+        Ok(row.is_some_and(|row| self.databases.awaits_close(row, self.clock.now_ms)))
     }
 }

@@ -1,4 +1,9 @@
-//! The latest report of each hook on this host. Times are milliseconds of this run.
+//! The latest report of each hook on this host, for `status` and for other nodes.
+//!
+//! The runners of hooks report regularly, so a hook whose reports end counts as stopped. A *transient* hook, such as
+//! that of a `pickbox run` in the foreground, is forgotten instead. The others are stored for the next run, and listed
+//! in the *roster*, the agreed list from which a replaced host learns which hooks it lacks. Times are milliseconds of
+//! this run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,17 +35,20 @@ impl KnownHook {
     }
 
     /// The last entry at which the hook's path is still as it was at `index`. A runner hears only of the changes of its
-    /// path, so it cannot know that.
+    /// path, so without this it would seem to fall behind whenever another path changes.
     fn advanced(&self, index: u64, changes: &RecentChanges, applied: Index) -> u64 {
         let Some(path) = &self.status.path else { return index };
+        // Nothing has changed there since. This holds even if the recent changes no longer reach back to `index`.
         if index >= self.changed.get() {
             return index.max(applied.get());
         }
+        // If the next change is forgotten, nothing more can be claimed.
         changes.next_change(path, Index::new(index)).map_or(index, |next| next.get() - 1)
     }
 }
 
-/// The newest entry that may have changed the path of a hook.
+/// The newest entry that may have changed the path of a hook. If no remembered change did, it may be the last forgotten
+/// one.
 fn last_change(status: &HookStatus, changes: &RecentChanges) -> Index {
     let known = status.path.as_ref().and_then(|path| changes.last_change(path, Index::ZERO));
     known.unwrap_or(changes.floor)
@@ -90,14 +98,19 @@ impl HookBoard {
             cut_to(&mut failure.text, FAILURE_BYTES_MAX);
         }
         self.is_unsaved |= status.needs_saving(former.map(|hook| &hook.status));
-        self.is_unsaved |= !status.is_transient && self.removed.remove(&status.name);
-        let same = former.filter(|hook| hook.status.path == status.path);
-        let last = same.map_or_else(|| last_change(&status, changes), |hook| hook.changed);
+        if !status.is_transient {
+            // The hook is back, so a removal that is still waiting must not take it off the roster.
+            self.is_unsaved |= self.removed.remove(&status.name);
+        }
+        // For an unchanged path the entry is known already, and more exactly than a search of the recent changes tells.
+        let same_path = former.filter(|hook| hook.status.path == status.path);
+        let last = same_path.map_or_else(|| last_change(&status, changes), |hook| hook.changed);
         self.hooks.insert(status.name.clone(), KnownHook::new(status, now_ms, last));
         true
     }
 
-    /// Removes a hook. `may_be_listed` says whether the roster may have it even without a report.
+    /// Removes a hook, and remembers the removal until the roster has it: otherwise the hook would be reported as
+    /// missing. `may_be_listed` says whether the roster may have the hook even without a report.
     pub(super) fn clear(&mut self, name: &str, may_be_listed: bool) {
         let is_lasting =
             self.hooks.remove(name).map_or(may_be_listed, |hook| !hook.status.is_transient);
@@ -112,7 +125,7 @@ impl HookBoard {
         &self.removed
     }
 
-    /// The roster no longer has these hooks.
+    /// Forgets the removals that have reached the roster.
     pub(super) fn confirm_removals(&mut self, names: &BTreeSet<String>) {
         for name in names {
             self.is_unsaved |= self.removed.remove(name);
@@ -132,7 +145,7 @@ impl HookBoard {
         }
     }
 
-    /// Entries were skipped, and any path may have changed.
+    /// Works out anew when each path last changed, because entries were skipped and may have changed any path.
     pub(super) fn start_over(&mut self, changes: &RecentChanges) {
         for hook in self.hooks.values_mut() {
             hook.changed = last_change(&hook.status, changes);
@@ -141,7 +154,8 @@ impl HookBoard {
 
     /// Stops the hooks whose reports have ended, and forgets the transient ones among them.
     pub(super) fn pass_time(&mut self, now_ms: u64) {
-        // A daemon that misses its own timer by far was frozen, and could not take reports.
+        // A daemon that misses its own timer by far was frozen, and could not take reports. So the silence is not the
+        // runners' fault, and each running hook gets its full time again.
         let was_frozen = now_ms > self.now_ms + 2 * REPORT_EVERY_MS;
         self.now_ms = now_ms;
         self.hooks.retain(|_, hook| {
@@ -157,7 +171,8 @@ impl HookBoard {
         expects_reports.then_some(self.now_ms + REPORT_EVERY_MS)
     }
 
-    /// The hooks as clients and other nodes see them. Any change may concern a path that `has_link` on its way.
+    /// The hooks as clients and other nodes see them. `has_link` tells whether a path leads through a symlink: then a
+    /// change anywhere in the folder may concern the hook.
     pub(super) fn statuses(
         &self,
         changes: &RecentChanges,
@@ -177,6 +192,7 @@ impl HookBoard {
             if hook.until_ms.is_none() {
                 status.state = HookState::Stopped;
             }
+            // Zero means that the command has never succeeded, which a higher index would claim.
             if status.done_index > 0 {
                 status.done_index = advance(status.done_index);
             }

@@ -1,7 +1,13 @@
-//! Keeps this host's part of the [roster](pickbox_types::hook_roster) up to date, and finds the hooks that the host lacks.
+//! Keeps this host's part of the [roster](pickbox_types::hook_roster) up to date, and finds the hooks that the host
+//! lacks.
 //!
-//! Runners never wait for the log. The daemon compares their reports with the roster, and proposes the difference when it
-//! can. So an upgrade, a new name and a lost entry need no steps of their own, and equal reports cause no entries.
+//! Hooks are defined in local files, which are lost with the host. The roster is the agreed list of their names, by
+//! host name, from which a replacement learns what it lacks.
+//!
+//! Runners of hooks never wait for the log. The daemon compares their reports with the roster, and proposes the
+//! difference when it can. So an upgrade, a new name and a lost entry need no steps of their own, and equal reports
+//! cause no entries. A hook leaves the roster only by an explicit removal, since silence cannot be told from a lost
+//! disk.
 
 use std::collections::BTreeSet;
 
@@ -22,9 +28,9 @@ const AGAIN_MS: u64 = 1_000;
 /// This node's next or present report to the log.
 #[derive(Debug)]
 pub(super) enum RosterReport {
-    /// One may be proposed from this time on.
+    /// A report may be proposed from this time on.
     Allowed(u64),
-    /// One with these removals awaits its answer.
+    /// A report awaits its answer. Only its own removals may then be confirmed, not those that came later.
     Proposed { removed: BTreeSet<String>, answer: Receiver<Answer> },
 }
 
@@ -37,14 +43,17 @@ impl Engine {
     /// Proposes what the roster lacks of this host.
     pub(super) fn update_roster(&mut self) {
         self.take_roster_answer();
+        // Below this level the cluster has no roster, so no removal has to reach it. But until the node is live (has
+        // replayed its log), the level may only seem low, and a dropped removal would leave its hook missing for ever.
         if self.is_live() && self.index.level() < Level::SERVICES {
-            // There is no roster that could have them.
             self.confirm_removals(&self.clients.hooks.removed().clone());
         }
         if let RosterReport::Allowed(at_ms) = self.clients.roster_report
             && at_ms <= self.clock.now_ms
             && let Some(change) = self.roster_news()
         {
+            // The report goes the way of a client's write, with the engine as its client. The query is only a
+            // placeholder.
             let (sender, answer) = bounded(1);
             let reply = Box::new(move |answer| drop(sender.try_send(answer)));
             let request = Request { query: Query::Status, freshness: Freshness::Local, reply };
@@ -64,6 +73,7 @@ impl Engine {
         }
     }
 
+    /// Takes the answer to the proposed report, if it has come. After a failure the removals stay, to be sent again.
     fn take_roster_answer(&mut self) {
         let RosterReport::Proposed { removed, answer } = &mut self.clients.roster_report else {
             return;
@@ -90,19 +100,28 @@ impl Engine {
     /// The report that this node has to make, if it can make one now.
     fn roster_news(&self) -> Option<RosterChange> {
         let members = self.index.members();
+        // The log ignores the reports of a node that is no member any more, so the node would repeat them without end.
+        // An empty list says nothing: a founder runs before the log has named any member.
         let has_left = !members.members.is_empty() && members.get(self.me).is_none();
-        if has_left || !self.is_live() || self.index.level() < Level::SERVICES {
+        if has_left {
+            return None;
+        }
+        // While the log is replayed, the roster is out of date. Below the level, some members could not read a report.
+        if !self.is_live() || self.index.level() < Level::SERVICES {
             return None;
         }
         let removed = self.clients.hooks.removed().clone();
         let present =
             self.index.hook_roster().news(self.listed_name(), self.clients.hooks.reports());
         let has_news = !removed.is_empty() || !present.is_empty();
+        // Without a leader or under a halt, the report would only be refused, and its retries would keep the engine
+        // awake.
         (has_news && self.knows_leader() && self.may(Activity::Write))
             .then_some(RosterChange::Report { removed, present })
     }
 
-    /// Proposes to forget a hook, once this node has applied what the cluster had committed.
+    /// Proposes to take a hook of any host off the roster. This node has applied what the cluster had committed, so
+    /// `NotFound` is not a stale answer.
     pub(super) fn forget_hook(&mut self, hook: HostHook, request: Request) {
         if self.index.hook_roster().has(&hook.node, &hook.name) {
             self.take_write(ApiWrite::new(request, Op::Hooks(RosterChange::Forget(hook))));
@@ -111,23 +130,25 @@ impl Engine {
         }
     }
 
-    /// Adds the hooks that this host lacks to the reported ones. They are stopped, which clients of all versions
-    /// understand. Returns their names, and those of the hooks that are back but have not run yet.
+    /// Adds the hooks that the roster lists and this host lacks to `shown`, which is sorted by name. They appear as
+    /// stopped, which clients of all versions understand. Returns their names, and those of the hooks that are back on
+    /// a replaced host but have not run yet, since their work is still undone there.
     pub(super) fn add_missing_hooks(&self, shown: &mut Vec<HookStatus>) -> Vec<String> {
         let roster = self.index.hook_roster();
         let node = self.listed_name();
         let mut missing = Vec::new();
         for listed in roster.unreported(node) {
-            match shown.binary_search_by(|it| it.name.cmp(&listed.name)) {
+            match shown.binary_search_by(|hook| hook.name.cmp(&listed.name)) {
                 Ok(at) => {
                     // A hook that fails has a problem which says more.
                     if shown
                         .get(at)
-                        .is_some_and(|it| roster.awaits_run(node, it) && !it.is_failing())
+                        .is_some_and(|hook| roster.awaits_run(node, hook) && !hook.is_failing())
                     {
                         missing.push(listed.name);
                     }
                 }
+                // The hook was removed on purpose, and the roster has just not caught up.
                 Err(_) if self.clients.hooks.removed().contains(&listed.name) => {}
                 Err(at) => {
                     missing.push(listed.name.clone());
@@ -142,12 +163,13 @@ impl Engine {
     pub(super) fn roster_notice(&self) -> Option<String> {
         let roster = self.index.hook_roster();
         let node = self.listed_name();
+        // A transient hook, such as that of a `pickbox run` in the foreground, never enters the roster.
         let mut unlisted = self
             .clients
             .hooks
             .reports()
-            .filter(|it| !it.is_transient && !roster.has(node, &it.name));
-        let hook = unlisted.find(|it| !roster.admits(node, &it.name, it.path.as_ref()))?;
+            .filter(|hook| !hook.is_transient && !roster.has(node, &hook.name));
+        let hook = unlisted.find(|hook| !roster.admits(node, &hook.name, hook.path.as_ref()))?;
         Some(format!(
             "the cluster has no room to remember the hook {}, so it would not be missed if this host were replaced: \
              remove other hooks",

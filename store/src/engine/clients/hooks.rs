@@ -1,4 +1,5 @@
-//! Takes the reports of hooks, and stores them for the next run.
+//! Takes the reports of the runners of hooks, and stores them for the next run. So a restart of the daemon does not
+//! hide a hook that fails, or whose runner does not come back.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,8 @@ use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::state_file::{self, Survives};
 
-/// The file of the state directory with the hooks that are not transient, and the removals that the log may lack.
+/// The file of the state directory with the hooks, except for transient ones, which end with their runner. It also has
+/// the removals that have not reached the *roster* yet, the agreed list of each host's hooks.
 const HOOKS_FILE: &str = "hook-reports";
 
 impl Engine {
@@ -21,18 +23,20 @@ impl Engine {
         let dir = self.disk.state.dir()?;
         let mut stored = state_file::load(&dir, HOOKS_FILE)?;
         if stored.is_none() {
-            // Up to 0.4.0, the file ends after the hooks.
+            // A file from version 0.4.0 or earlier has only the hooks, without removals.
             stored = state_file::load(&dir, HOOKS_FILE)?.map(|hooks| (hooks, BTreeSet::new()));
         }
         match stored {
             Some((hooks, removed)) => {
                 self.clients.hooks = HookBoard::of(hooks, removed, &self.clients.changes);
             }
+            // The daemon starts all the same: running hooks report again.
             None => log::error!("event=hooks_damaged file={HOOKS_FILE}"),
         }
         Ok(())
     }
 
+    /// Takes the report of a hook. The answer does not wait for the log, so hooks work without a majority.
     pub(super) fn set_hook(&mut self, status: HookStatus) -> Answer {
         if !self.clients.hooks.set(status, self.clock.now_ms, &self.clients.changes) {
             return Answer::TooManyHooks;
@@ -42,7 +46,9 @@ impl Engine {
         Answer::HookNoted
     }
 
+    /// Removes a hook on purpose, so that it does not count as missing.
     pub(super) fn clear_hook(&mut self, name: &str) -> Answer {
+        // While the log is replayed, the roster is out of date. A needless removal does no harm, but a lost one would.
         let may_be_listed =
             !self.is_live() || self.index.hook_roster().has(self.listed_name(), name);
         self.clients.hooks.clear(name, may_be_listed);
@@ -53,15 +59,21 @@ impl Engine {
 
     pub(super) fn hook_statuses(&mut self) -> Vec<HookStatus> {
         self.clients.hooks.pass_time(self.clock.now_ms);
+        // A path through a symlink counts as changed by every entry. If the index fails, that is the safe assumption.
         let has_link = |path: &RelPath| self.has_link_on_way(path).unwrap_or(true);
         self.clients.hooks.statuses(&self.clients.changes, self.index.position().index, has_link)
     }
 
+    /// Whether a path is a symlink or leads through one, in the log.
     fn has_link_on_way(&self, path: &RelPath) -> Result<bool, Fatal> {
         let mut at = FileId::ROOT;
         for name in path.names() {
             let Some(id) = self.index.lookup(at, &name)? else { break };
-            if self.index.record(id)?.is_some_and(|it| matches!(it.body, Body::Symlink { .. })) {
+            if self
+                .index
+                .record(id)?
+                .is_some_and(|record| matches!(record.body, Body::Symlink { .. }))
+            {
                 return Ok(true);
             }
             at = id;

@@ -1,7 +1,8 @@
-//! Transactions with contents too large for an entry: these go to a majority of disks first, like any large
-//! file.
+//! Transactions with contents too large for an entry. These contents go to a majority of disks first, like any large
+//! file, so that a committed entry never names bytes that one failed disk could take away.
 //!
-//! The content worker takes the draft over. It lies in staging under its hash, synced, here and on the other
+//! The client has written each content as a *draft*, a file in staging. The content worker takes the draft over and
+//! *offers* it to the other nodes, under a *ticket*. It lies in staging under its hash, synced, here and on the other
 //! nodes, before the entry that names it is proposed. So this node places it in the same way as the others.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +25,7 @@ use crate::engine::state::Engine;
 
 /// Transactions that wait for their contents; one more is answered `Busy`.
 const AHEAD_MAX: usize = 256;
-/// A transaction is refused after this time without a leader.
+/// A transaction that waits for its contents is refused after this time without a leader.
 const LEADERLESS_MS: u64 = 10_000;
 
 impl Engine {
@@ -92,8 +93,9 @@ impl Engine {
         }
     }
 
-    /// A majority holds an offered content. Returns whether it belongs to a transaction.
+    /// Notes that a majority holds an offered content. Returns whether the content belongs to a transaction.
     pub(in crate::engine) fn part_is_held(&mut self, ticket: Ticket, large: &Part) -> bool {
+        // The transaction is queued already, and this updates the holders, as after `recheck_holders`.
         if let Some(part) = self.outbound.api_writes.part_mut(ticket) {
             part.clone_from(large);
             return true;
@@ -107,6 +109,8 @@ impl Engine {
 
     /// Queues the transactions whose contents are on a majority for the next proposal.
     pub(in crate::engine) fn queue_large_transactions(&mut self) {
+        // They could not be proposed now. So they stay here, where they outlast a longer time without a leader than
+        // queued writes do.
         if !self.knows_leader() {
             return;
         }
@@ -132,8 +136,8 @@ impl Engine {
         }
     }
 
-    /// Narrows `holders` to the nodes that also hold the contents of a write, if they are a majority; returns
-    /// whether they are. `None` stands for all nodes.
+    /// Whether a write may join a proposal, whose large contents must all be on one and the same majority. `holders`
+    /// are the nodes that hold all of them so far, with `None` for all nodes; they are narrowed if the write joins.
     pub(in crate::engine) fn joins(
         &self,
         write: &ApiWrite,
@@ -153,7 +157,7 @@ impl Engine {
         is_enough
     }
 
-    /// Answers a write that will not be proposed (again).
+    /// Answers a write that will not be proposed, or not again, and ends the offers of its contents when that is safe.
     pub(in crate::engine) fn end_write(&mut self, mut write: ApiWrite, answer: Answer) {
         let tickets = std::mem::take(&mut write.large).into_keys();
         if write.sent == Sent::Never {
@@ -161,16 +165,17 @@ impl Engine {
                 self.end_ticket(ticket);
             }
         } else {
-            // The log may have it nevertheless.
+            // It was proposed before and may yet commit, so its contents have to stay available until that is known.
             self.contents.undecided_offers.extend(tickets);
         }
         write.answer(answer);
     }
 
-    /// The log did not take the proposal of a write, perhaps because the members have changed: asks again
-    /// which nodes hold its contents.
+    /// Asks again which nodes hold the contents of a write whose proposal the log did not take. The members may have
+    /// changed, so the former holders may be no majority.
     pub(in crate::engine) fn recheck_holders(&mut self, write: &mut ApiWrite) {
         for (ticket, part) in &mut write.large {
+            // Without holders, the write joins no proposal until the answer is here.
             part.holders.clear();
             self.contents.undecided_offers.retain(|undecided| undecided != ticket);
             let ticket = *ticket;
@@ -181,7 +186,8 @@ impl Engine {
         }
     }
 
-    /// Keeps the large contents of this node's transactions until they are placed.
+    /// Keeps the large contents of this node's committed transactions in staging until they are placed. A fetch does
+    /// that: it finds the content here and claims it, whereas the worker removes an unclaimed one when its offer ends.
     pub(in crate::engine) fn claim_large(&mut self, change: &Change, outcomes: &[Outcome]) {
         for (op, outcome) in change.ops.iter().zip(outcomes) {
             if !matches!((op, outcome), (Op::Transact(_), Outcome::Transacted)) {
@@ -195,7 +201,8 @@ impl Engine {
         }
     }
 
-    /// A node cannot take a content. The transaction is refused if no majority is left.
+    /// Notes that a node cannot take a content. The transaction is refused if the other nodes are no majority, since it
+    /// would wait for ever.
     pub(in crate::engine) fn part_is_refused(
         &mut self,
         ticket: Ticket,
@@ -216,7 +223,7 @@ impl Engine {
         }
     }
 
-    /// A content cannot be offered.
+    /// Refuses the transaction of a content that cannot be offered.
     pub(in crate::engine) fn part_failed(&mut self, ticket: Ticket) {
         self.end_large_transaction(ticket, &Answer::File(FileAnswer::Not(FileRefusal::NoDraft)));
     }

@@ -1,8 +1,8 @@
-//! The clocks by which the leader ends locks.
+//! The clocks by which the leader ends locks that are not renewed.
 //!
-//! A holder counts the time of its lock from when it sent the last renewal, so a clock must not start before that. The
-//! engine's time stands at the beginning of a pass, and a long pass can apply a renewal that was sent later. So a clock
-//! starts with the next pass.
+//! A holder counts the time of its lock from when it sent the last renewal. The leader's clock must not start before
+//! that, or the lock could end while its holder still relies on it. But the engine reads the time only at the beginning
+//! of a pass, and a long pass can apply a renewal that was sent later. So a clock starts with the next pass.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +13,12 @@ use pickbox_types::op::Op;
 /// Time after which an expiry is proposed again that did not get into the log.
 const AGAIN_MS: u64 = 2_000;
 
-/// The clocks by the tokens of their locks.
+/// The clocks by the *tokens* of their locks: the entries that granted them.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct LockClocks {
-    /// The last renewal, and the time at which the lock expires.
+    /// The entry of the last renewal, and the time at which the lock expires.
     running: BTreeMap<Index, (Index, u64)>,
-    /// The last renewal and the lock's time, until the next pass.
+    /// The clocks that wait for the next pass: the entry of the last renewal, and for how long the lock lasts.
     starting: BTreeMap<Index, (Index, u64)>,
 }
 
@@ -35,12 +35,14 @@ impl LockClocks {
 
     /// Notes new and renewed locks, and removes the clocks of released ones.
     pub(super) fn update(&mut self, locks: &Locks) {
+        // A renewed lock loses its running clock, and gets a new one below.
         self.running.retain(|token, (renewed, _)| {
             locks.get(*token).is_some_and(|lock| lock.renewed == *renewed)
         });
         let new = locks.iter().filter(|(token, _)| !self.running.contains_key(token));
         let former = std::mem::take(&mut self.starting);
         let clock = |(token, Lock { renewed, ttl_ms, .. }): (Index, &Lock)| {
+            // A clock that is already waiting for this renewal is kept, since it may have been prolonged.
             let noted = former.get(&token).filter(|(since, _)| since == renewed);
             (token, noted.copied().unwrap_or((*renewed, *ttl_ms)))
         };
@@ -61,6 +63,7 @@ impl LockClocks {
         }
     }
 
+    /// Whether there are no clocks, as when this node has just become the leader.
     pub(super) fn is_cleared(&self) -> bool {
         self.running.is_empty() && self.starting.is_empty()
     }
@@ -73,6 +76,8 @@ impl LockClocks {
     pub(super) fn expire(&mut self, now_ms: u64) -> Vec<Op> {
         let late = self.running.iter_mut().filter(|(_, (_, due_ms))| *due_ms <= now_ms);
         late.map(|(token, (renewed, due_ms))| {
+            // The clock stays until the log ends the lock, since the proposal may be lost. The operation names the
+            // renewal, so that it has no effect if another one commits first.
             *due_ms = now_ms + AGAIN_MS;
             Op::Lock(LockOp::Expire { token: *token, renewed: *renewed })
         })

@@ -1,4 +1,5 @@
-//! Requests for a new lock. Clients poll with them, so one that is refused does not go through the log.
+//! Requests for a new lock. Waiting clients repeat them, so one for a lock that is taken is refused here, and costs no
+//! entry of the log.
 
 use pickbox_types::files::FileAnswer;
 use pickbox_types::locks::LockOp;
@@ -12,13 +13,15 @@ use crate::engine::outbound::api_write::ApiWrite;
 use crate::engine::state::Engine;
 
 impl Engine {
-    /// Accepts a request. A refusal needs a fresh read, since this node may not have applied the release yet.
+    /// Accepts a request for a lock. One that seems free is proposed at once, since the log checks again.
     pub(super) fn lock_request(
         &mut self,
         request: Request,
         path: RelPath,
         ttl_ms: u64,
     ) -> Result<(), Fatal> {
+        // A refusal needs a fresh read, since this node may not have applied the release yet. A node that may not write
+        // skips that: proposing then fails with its halt, which is the true reason.
         if self.may(Activity::Write) && self.index.locks().is_free(&path, &[]).is_err() {
             return self.read(request);
         }
@@ -26,7 +29,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Goes on after that read.
+    /// Decides about a lock that seemed taken, now that this node has applied what the cluster had committed.
     pub(super) fn lock_after_read(&mut self, request: Request, path: RelPath, ttl_ms: u64) {
         match self.index.locks().is_free(&path, &[]) {
             Ok(()) => self.propose_lock(request, path, ttl_ms),

@@ -1,5 +1,7 @@
-//! The expiry of locks. The leader measures the time of each lock by its own clock, from the moment at which it
-//! applied the last renewal. A new leader begins to measure when it is elected.
+//! The expiry of locks. The leader measures the time of each lock by its own clock, from the moment at which it applied
+//! the last renewal. But only an entry of the log ends a lock, so clocks never give one to two holders.
+//!
+//! A new leader does not know how much time has passed, so it gives each lock its full time from its election.
 
 use pickbox_types::op::Op;
 use pickbox_types::services::ServiceRecord;
@@ -14,18 +16,21 @@ impl Engine {
             let is_elected = clocks.is_cleared();
             clocks.update(self.index.locks());
             if is_elected {
-                // A writer with a short lock must not pass for dead only because two others have reconnected first.
+                // After an outage, two nodes may reconnect and elect a leader before the writer of a service is back.
+                // Its short lock must outlast that, or a living writer would pass for dead and lose its service.
                 let grace_ms = self.cluster.quorum.reconnecting_for_ms(self.clock.now_ms);
                 for turn in self.index.services().all().iter().filter_map(ServiceRecord::running) {
                     clocks.prolong(turn.token, grace_ms);
                 }
             }
         } else {
+            // Only the leader ends locks. If this node leads again, its clocks start anew.
             clocks.clear();
         }
     }
 
-    /// Starts the clocks of the locks that were counted before the current time was read.
+    /// Starts the clocks that were noted before the current time was read. A clock that started with an earlier time
+    /// could end a lock on which its holder still relies.
     pub(in crate::engine) fn start_lock_clocks(&mut self) {
         self.clients.lock_clocks.start(self.clock.now_ms);
     }

@@ -1,4 +1,9 @@
-//! The latest report of each mirror that this node has served, and how long each has been away. Times are milliseconds of this run.
+//! The latest report of each mirror that this node has served, and how long each has been away.
+//!
+//! The time of absence survives a restart of this node, which would otherwise hide a dead mirror. A mirror that runs
+//! only now and then (`--once`) *signs off*, so that its absence raises no alarm. Each process of a mirror draws a
+//! number for its *run*: two runs that report side by side reveal two hosts with one key. Times are milliseconds since
+//! this daemon started.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,10 +20,12 @@ use crate::engine::clients::recent_changes::RecentChanges;
 /// A change of the contacts is stored after this time, so that many mirrors that come or go cause one write.
 const SAVE_AFTER_MS: u64 = 1_000;
 
-/// The entry that admitted a mirror, and its name.
+/// The entry that admitted a mirror, and its name. With the entry, a new mirror does not inherit the record of a
+/// removed one of the same name.
 type MirrorId = (Index, String);
 pub(super) type SignOffs = BTreeSet<MirrorId>;
 
+/// The latest report of a mirror.
 #[derive(Debug)]
 struct Heard {
     placed: Index,
@@ -36,7 +43,8 @@ struct Heard {
 struct KnownRun {
     id: u64,
     first_ms: u64,
-    /// The report before the latest. That one may have waited in a socket while this node stood still.
+    /// When the process was certainly still running: at the report before the latest. The latest may have waited in a
+    /// socket while this node stood still, and would make the run seem to overlap with its successor.
     certain_ms: u64,
     latest_ms: u64,
 }
@@ -45,13 +53,13 @@ struct KnownRun {
 struct KnownMirror {
     /// Its latest runs, the one that has reported last at the end.
     runs: Vec<KnownRun>,
-    /// Its latest report in this run.
+    /// Its latest report since this daemon started.
     heard: Option<Heard>,
-    /// Whether it has reported in any run.
+    /// Whether it has ever reported to this node, also before a restart.
     has_reported: bool,
-    /// When it last did, or else when this node learned of it. Zero if that was in a former run.
+    /// When it last reported, or else when this node learned of it. Zero if that was before this daemon started.
     at_ms: u64,
-    /// How long before this run that was.
+    /// How long before this daemon's start that was.
     earlier_ms: u64,
 }
 
@@ -65,7 +73,7 @@ impl KnownMirror {
     }
 }
 
-/// What the next run has to know about a mirror, so that a restart does not hide its absence.
+/// What is stored about a mirror, so that a restart does not hide its absence.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct StoredContact {
     id: MirrorId,
@@ -88,8 +96,9 @@ fn id_of(mirror: &Mirror) -> MirrorId {
 }
 
 /// The last entry at which a directory is still as it was at `index`. A mirror hears of other entries only now and
-/// then.
+/// then, so without this it would seem to fall behind whenever another directory changes.
 pub(super) fn advanced(path: &RelPath, index: u64, changes: &RecentChanges, applied: Index) -> u64 {
+    // Zero means that nothing was done yet. Below the floor the changes are forgotten, so any entry may have been one.
     if index == 0 || index < changes.floor.get() {
         return index;
     }
@@ -98,15 +107,16 @@ pub(super) fn advanced(path: &RelPath, index: u64, changes: &RecentChanges, appl
 }
 
 impl MirrorBoard {
-    /// The board at the start of a run.
+    /// The board when the daemon starts.
     pub(super) fn of(stored: Vec<StoredContact>, signed_off: SignOffs, wall_ms: u64) -> Self {
         let known = |StoredContact { id, has_reported, away_since_ms }| {
             let earlier_ms = away_since_ms.map_or(0, |since_ms| wall_ms.saturating_sub(since_ms));
             (id, KnownMirror { has_reported, earlier_ms, ..KnownMirror::default() })
         };
-        // The mirrors that were connected are away from now on.
+        // The mirrors that were connected are away from now on. That is stored, or each restart would begin the count
+        // anew.
         let save_at_ms =
-            stored.iter().any(|it| it.away_since_ms.is_none()).then_some(SAVE_AFTER_MS);
+            stored.iter().any(|contact| contact.away_since_ms.is_none()).then_some(SAVE_AFTER_MS);
         Self { known: stored.into_iter().map(known).collect(), signed_off, save_at_ms }
     }
 
@@ -115,16 +125,17 @@ impl MirrorBoard {
         let known = self.known.entry(id_of(mirror)).or_default();
         let is_back = report.is_some() && self.signed_off.remove(&id_of(mirror));
         if is_back {
-            // A sign-off that outlived a restart would hide the absence of this run for ever.
+            // Stored at once: a sign-off that outlived a restart would excuse a later failure of the mirror for ever.
             self.save_at_ms = Some(now_ms);
         } else if known.is_connected() != report.is_some() {
+            // Only coming and going change what is stored, so the regular reports cause no writes.
             self.save_at_ms.get_or_insert(now_ms + SAVE_AFTER_MS);
         }
         if let Some(MirrorReport { placed_index: placed, problem, hooks }) = report {
             let heard = Some(Heard {
                 placed,
                 problem,
-                had_problem: known.heard.as_ref().is_some_and(|it| it.problem.is_some()),
+                had_problem: known.heard.as_ref().is_some_and(|former| former.problem.is_some()),
                 hooks: MirrorHooks::of(&hooks),
                 failing_hooks: hooks.into_iter().filter(HookStatus::is_failing).collect(),
                 is_connected: true,
@@ -156,10 +167,12 @@ impl MirrorBoard {
         runs.drain(..runs.len().saturating_sub(RUNS_MAX));
     }
 
-    /// Follows the list as of the entry `applied`. A former run may have known mirrors of later entries.
+    /// Adds the mirrors that the agreed list has as of the entry `applied`, and forgets the removed ones.
     pub(super) fn keep(&mut self, set: &MirrorSet, applied: Index, now_ms: u64) {
         self.known.retain(|(enrolled, name), _| {
-            *enrolled > applied || set.named(name).is_some_and(|it| it.enrolled == *enrolled)
+            // After a restart the log is replayed, and a stored mirror may be admitted by an entry that is yet to come.
+            *enrolled > applied
+                || set.named(name).is_some_and(|mirror| mirror.enrolled == *enrolled)
         });
         self.signed_off.retain(|id| self.known.contains_key(id));
         for mirror in set.all() {
@@ -181,6 +194,7 @@ impl MirrorBoard {
         let stored = |(id, known): (&MirrorId, &KnownMirror)| StoredContact {
             id: id.clone(),
             has_reported: known.has_reported,
+            // A mirror that has signed off is leaving, even if its connection has not ended yet.
             away_since_ms: (!known.is_connected() || self.signed_off.contains(id))
                 .then(|| wall_ms.saturating_sub(known.ms_ago(now_ms))),
         };
@@ -200,7 +214,11 @@ impl MirrorBoard {
             runs: known.runs.iter().map(run).collect(),
             has_reported: known.has_reported,
             ms_ago: known.ms_ago(now_ms),
-            failing_hooks: known.heard.iter().flat_map(|it| it.failing_hooks.clone()).collect(),
+            failing_hooks: known
+                .heard
+                .iter()
+                .flat_map(|heard| heard.failing_hooks.clone())
+                .collect(),
         };
         let mut all = self.known.iter().map(contact).collect();
         mirror_contact::bound(&mut all);
@@ -211,10 +229,12 @@ impl MirrorBoard {
     pub(super) fn statuses(
         &self,
         set: &MirrorSet,
-        (changes, applied): (&RecentChanges, Index),
-        (me, now_ms): (&str, u64),
+        changes: &RecentChanges,
+        applied: Index,
+        me: &str,
+        now_ms: u64,
     ) -> Vec<MirrorStatus> {
-        // Most mirrors of a directory are at the same index.
+        // Most mirrors of a directory are at the same index, so each search of the changes is done once.
         let mut known = BTreeMap::new();
         let mut all = Vec::with_capacity(set.all().len());
         for mirror in set.all() {
@@ -231,7 +251,8 @@ impl MirrorBoard {
                 status.served_by = heard.is_connected.then(|| me.to_owned());
                 status.heard_ms_ago = Some(contact.ms_ago(now_ms));
                 status.placed_index = advance(heard.placed.get());
-                status.problem = heard.problem.clone().filter(|_| heard.had_problem);
+                // A problem in only one report may be the loss of the node that served the mirror before.
+                status.problem = if heard.had_problem { heard.problem.clone() } else { None };
                 status.hooks = heard.hooks.clone().map(|hooks| MirrorHooks {
                     done_index: advance(hooks.done_index),
                     failed_index: advance(hooks.failed_index),

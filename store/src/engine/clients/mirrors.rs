@@ -1,4 +1,7 @@
-//! Requests about the list of mirrors, and the reports of those that this node serves.
+//! Requests about the agreed list of mirrors, and the reports of the mirrors that this node serves.
+//!
+//! The time since which each mirror is away is stored, so that a restart does not hide a dead one. A mirror that runs
+//! only now and then *signs off*, so that its absence raises no alarm.
 
 use std::sync::Arc;
 
@@ -17,7 +20,8 @@ use crate::state_file::{self, Survives};
 
 /// The file of the state directory that says since when each mirror is away. Without it, they count from the start.
 const CONTACTS_FILE: &str = "mirror-contacts";
-/// The one with the mirrors that have signed off, which 0.4.0 does not know.
+/// The file with the mirrors that have signed off. It is separate, because version 0.4.0 reads the contacts without
+/// them.
 const SIGN_OFFS_FILE: &str = "mirror-sign-offs";
 
 impl Engine {
@@ -57,21 +61,26 @@ impl Engine {
         query: MirrorQuery,
     ) -> Result<(), Fatal> {
         match query {
+            // Both need the latest list, which another node may just have changed.
             MirrorQuery::List | MirrorQuery::Change(_) => return self.read(request),
+            // The caller has the current list, so its answer waits for the next change. Only the newest such request is
+            // kept.
             MirrorQuery::Follow(known) if known == *self.index.mirrors() => {
                 self.clients.mirror_follower = Some(request);
             }
             MirrorQuery::Follow(_) => (request.reply)(self.mirror_list()),
             MirrorQuery::SignOff(name) => {
                 self.mirror_signs_off(&name);
-                // Then it does not matter whether this node stays.
+                // The other nodes are told too, so that the absence stays excused if this node goes down.
                 for peer in self.peers() {
                     self.ask_peer(peer, 0, PeerRequest::MirrorSignsOff { name: name.clone() })?;
                 }
                 (request.reply)(self.mirror_list());
             }
             MirrorQuery::Report(key, report, run) => {
+                // The report of a mirror that was removed is dropped. The list in the answer shows the removal.
                 if let Some(mirror) = self.index.mirrors().with_key(key) {
+                    // The report comes from another host, so its size is limited before it is kept.
                     let report = report.map(|report| report.bounded());
                     if let Some(run) = run {
                         self.clients.mirrors.note_run(mirror, run, self.clock.now_ms);
@@ -85,7 +94,7 @@ impl Engine {
         Ok(())
     }
 
-    /// A mirror has ended a run with `--once`.
+    /// Notes that a mirror has ended a run with `--once`, so its absence is intended.
     pub(in crate::engine) fn mirror_signs_off(&mut self, name: &str) {
         if let Some(mirror) = self.index.mirrors().named(name) {
             self.clients.mirrors.sign_off(mirror, self.clock.now_ms);
@@ -106,7 +115,7 @@ impl Engine {
 
     /// Keeps hopeless changes out of the log: a host with a token could repeat them at will.
     fn check_mirror_change(&self, change: &MirrorChange) -> Result<(), MirrorRefusal> {
-        // The entry would stop every member that runs a former version.
+        // Below this level some members may run a version that knows no mirrors, and the entry would stop them.
         if self.index.level() < Level::RULES {
             return Err(MirrorRefusal::NeedsUpgrade);
         }
@@ -118,7 +127,8 @@ impl Engine {
         Answer::Mirrors(self.index.position().index, Arc::clone(self.index.mirrors()))
     }
 
-    /// Called after a state was taken over, and after each entry that changed the mirrors.
+    /// Follows a change of the list, by an entry or by a state from another node, and answers the request that waits
+    /// for one.
     pub(in crate::engine) fn mirrors_changed(&mut self) {
         let applied = self.index.position().index;
         self.clients.mirrors.keep(self.index.mirrors(), applied, self.clock.now_ms);
@@ -128,7 +138,14 @@ impl Engine {
     }
 
     pub(super) fn mirror_statuses(&self) -> Vec<MirrorStatus> {
-        let log = (&self.clients.changes, self.index.position().index);
-        self.clients.mirrors.statuses(self.index.mirrors(), log, (&self.name, self.clock.now_ms))
+        let applied = self.index.position().index;
+        let changes = &self.clients.changes;
+        self.clients.mirrors.statuses(
+            self.index.mirrors(),
+            changes,
+            applied,
+            &self.name,
+            self.clock.now_ms,
+        )
     }
 }

@@ -1,8 +1,51 @@
-//! The requests of clients.
+//! The requests of clients. `requests.rs` accepts all of them. Many kinds have one file with the engine's decisions,
+//! and one with the state of the waiting requests.
 //!
-//! `requests.rs` accepts all of them. Reads wait until the log confirms them (`reads.rs`), writes become part of a
-//! proposal (`files.rs`, `large_transactions.rs`, `restore.rs`). `flush.rs`, `waits.rs` and `why.rs` wait for the log,
-//! the folder or the other nodes. The other files define the state of these requests.
+//! | file | what it does |
+//! |---|---|
+//! | `requests.rs` | dispatches requests, and queues writes for the log |
+//! | `tick.rs` | timeouts and other timer work |
+//! | `barriers.rs` | gathers the requests that wait for the log or for other nodes |
+//! | `reads.rs` | makes a read see all that was committed before it |
+//! | `read_queue.rs` | the reads that wait for that |
+//! | `files.rs` | reads and transactions by path |
+//! | `drafts.rs` | files that clients write in staging before they commit them |
+//! | `draft_files.rs` | the open files of drafts, and their disk space |
+//! | `large_transactions.rs` | brings large contents to a majority before their transaction is proposed |
+//! | `pending_transactions.rs` | the transactions that wait for that |
+//! | `restore.rs` | gathers the bytes of old versions for a transaction |
+//! | `pending_restores.rs` | the transactions that wait for those bytes |
+//! | `conflicts.rs` | lists and resolves conflicts |
+//! | `versions.rs` | lists the versions of a path, and finds one by its entry |
+//! | `file_version.rs` | one version, current or past |
+//! | `cat.rs` | answers the readers of a version, piece by piece |
+//! | `version_reads.rs` | finds the bytes of a version, here or on another node |
+//! | `version_check.rs` | proves that a file has those bytes |
+//! | `content_reads.rs` | the waiting readers, and the files that stay open for them |
+//! | `changes.rs` | tells clients that follow the folder what changed |
+//! | `recent_changes.rs` | the newest changes, in memory |
+//! | `flush.rs` | waits until the log has this folder's changes |
+//! | `flush_waits.rs` | the flushes that wait |
+//! | `waits.rs` | waits until folders show an entry |
+//! | `placement_waits.rs` | those waits, of clients and of other nodes |
+//! | `shown.rs` | decides whether this folder shows an entry |
+//! | `hindered.rs` | what the folder shows apart from holds, databases in use and mounts |
+//! | `awaited_files.rs` | finds the pending work that concerns one path |
+//! | `explain.rs` | lists all pending work with its reasons |
+//! | `status.rs` | this node's figures and alarms |
+//! | `why.rs` | what the nodes know about one path |
+//! | `path_reports.rs` | those reports, while they wait for other nodes |
+//! | `remote_holds.rs` | lists and decides the holds of other nodes |
+//! | `sent_decisions.rs` | those requests, while they wait for an answer |
+//! | `lock_requests.rs` | requests for a new lock |
+//! | `locks.rs` | the leader's expiry of locks |
+//! | `lock_clocks.rs` | the timers for that |
+//! | `once.rs` | claims of the keys of `pickbox once` |
+//! | `hooks.rs` | takes and stores the reports of hooks |
+//! | `hook_board.rs` | the latest report of each hook |
+//! | `hook_roster.rs` | keeps the agreed list of this host's hooks up to date |
+//! | `mirrors.rs` | requests about mirrors, and their reports |
+//! | `mirror_board.rs` | the latest report of each mirror, and how long it has been away |
 
 mod awaited_files;
 mod barriers;

@@ -1,4 +1,5 @@
-//! Claims of the keys of `pickbox once`.
+//! Claims of the keys of `pickbox once`, which runs a job on only one host: the one whose claim of the job's key is
+//! committed first.
 
 use pickbox_types::files::{FileAnswer, FileQuery, FileRefusal};
 use pickbox_types::level::Level;
@@ -11,10 +12,12 @@ use crate::engine::outbound::api_write::ApiWrite;
 use crate::engine::state::Engine;
 
 impl Engine {
-    /// Proposes a claim, unless its key is taken. It runs after a fresh read: a claim that was proposed without a
-    /// majority could take the key later, when its client has given up.
+    /// Proposes a claim, unless its key is taken. It runs only after a majority has confirmed a read. A claim that was
+    /// proposed without a majority could take the key later, when its client has given up, and then no host would run
+    /// the job.
     pub(super) fn claim_request(&mut self, request: Request) -> Result<(), Fatal> {
         let Query::File(FileQuery::Once(claim)) = request.query else { return Ok(()) };
+        // Below this level some members may run a version that knows no keys, and the entry would stop them.
         let refusal = if self.index.level() < Level::RULES {
             Some(FileRefusal::KeysNeedUpgrade)
         } else {
@@ -23,6 +26,7 @@ impl Engine {
         };
         match refusal {
             Some(refusal) => (request.reply)(Answer::File(FileAnswer::Not(refusal))),
+            // A claim for no time only asks who has the key, and nobody does.
             None if claim.ttl_ms == 0 => {
                 (request.reply)(Answer::File(FileAnswer::Not(FileRefusal::NotFound(
                     RelPath::root(),

@@ -1,4 +1,7 @@
-//! Reports about paths that wait for the facts of the other nodes.
+//! The reports of `pickbox why`, while they wait for what the other nodes know about the path.
+//!
+//! A report never fails for a node that is silent: after a short time it is sent without that node's facts, since it is
+//! needed most when something is broken.
 
 use std::collections::BTreeMap;
 
@@ -39,6 +42,7 @@ impl PathReports {
         self.pending.len()
     }
 
+    /// The number for a new report, which its questions to other nodes carry.
     pub(super) fn next_number(&mut self) -> u64 {
         self.last += 1;
         self.last
@@ -50,6 +54,7 @@ impl PathReports {
 
     /// Adds the facts of another node.
     pub(in crate::engine) fn take_facts(&mut self, from: NodeId, number: u64, facts: NodeFacts) {
+        // An answer may come after its report was sent.
         let Some(pending) = self.pending.get_mut(&number) else { return };
         if let Some(at) = pending.missing.remove(&from)
             && let Some((_, slot)) = pending.report.others.get_mut(at)
@@ -73,7 +78,7 @@ impl PathReports {
         over.for_each(|(_, pending)| pending.answer());
     }
 
-    /// Sends all reports as they are.
+    /// Sends all reports with the facts that they have, because the node stops.
     pub(super) fn answer_all(&mut self) {
         let pending = std::mem::take(&mut self.pending);
         pending.into_values().for_each(PendingReport::answer);

@@ -1,4 +1,7 @@
-//! Transactions that restore versions, while the bytes are gathered.
+//! Transactions that restore old versions, while the bytes of those are gathered.
+//!
+//! A small version is read into the log entry. Another one is first copied into a *draft*, a file in staging, from
+//! whichever node has it; if it is large, it is then *offered* to the other nodes, until a majority has it.
 
 use std::collections::BTreeSet;
 
@@ -16,6 +19,7 @@ pub use pickbox_types::restoring::VERSIONS_AHEAD_MAX;
 
 /// Versions that one transaction may restore.
 pub const VERSIONS_BACK_MAX: usize = 2_000;
+// All large versions of a transaction are on offer at once. With too few slots for that, it would wait for ever.
 const _: () = assert!(VERSIONS_AHEAD_MAX < OFFERS_ACTIVE_MAX);
 /// Drafts that one transaction fills at a time.
 pub(super) const FILLING_MAX: usize = 64;
@@ -31,7 +35,8 @@ pub(in crate::engine) struct PendingRestore {
     /// Its contents are positions in `contents`.
     pub(super) asked: Transaction<usize>,
     pub(super) contents: Vec<RestoredContent>,
-    /// Paths whose attributes need an operation of their own, below level 8.
+    /// Paths whose attributes need an operation of their own, because the cluster's level has no transaction step for
+    /// them.
     pub(super) paths: BTreeSet<RelPath>,
     /// The next content to begin with.
     pub(super) next: usize,
@@ -39,9 +44,13 @@ pub(in crate::engine) struct PendingRestore {
     pub(super) room: u64,
     /// The largest version that goes into the entry.
     inline_max: u64,
+    /// Drafts that were requested and have not been taken from `drafts` yet.
     pub(super) filling: usize,
+    /// The channel on which the filled drafts come back.
     pub(super) drafts: (Sender<FilledDraft>, Receiver<FilledDraft>),
+    /// The versions that no node could deliver. Gathering goes on after a loss, so that the answer names them all.
     pub(super) lost: Vec<String>,
+    /// The reason for the last of these losses.
     pub(super) why: String,
 }
 
@@ -79,7 +88,8 @@ impl PendingRestore {
         paths: BTreeSet<RelPath>,
         room: u64,
     ) -> Self {
-        // Other nodes take a large version from their own disks. Only too many of those go into the entry.
+        // A large version is better offered than put into the entry, since other nodes take it from their own disks.
+        // But if there are more of them than can be on offer at once, as many as fit go into the entry.
         let is_large = |content: &&RestoredContent| {
             matches!(content, RestoredContent::Version(_, new) if large_content(&new.body).is_some())
                 || matches!(content, RestoredContent::Here(FileContent::Large(..)))
@@ -105,7 +115,7 @@ impl PendingRestore {
         self.room.min(self.inline_max)
     }
 
-    /// The content at this position is complete.
+    /// Notes that the content at this position is complete.
     pub(super) fn set(&mut self, position: usize, content: FileContent) {
         if let Some(slot) = self.contents.get_mut(position) {
             *slot = RestoredContent::Here(content);
@@ -120,7 +130,8 @@ impl PendingRestore {
     /// Whether the next pass gathers more, without an event.
     pub(super) fn has_to_gather(&self) -> bool {
         let may_begin = self.filling < FILLING_MAX && self.next < self.contents.len();
-        may_begin || !self.drafts.1.is_empty()
+        let (_, filled) = &self.drafts;
+        may_begin || !filled.is_empty()
     }
 
     /// Contents that are too large for the entry.
@@ -131,6 +142,7 @@ impl PendingRestore {
         self.contents.iter().filter(is_large).count()
     }
 
+    /// The message that names the lost versions.
     pub(super) fn lost_words(&self) -> String {
         let mut words: Vec<_> = self.lost.iter().take(LOST_NAMED_MAX).cloned().collect();
         if self.lost.len() > LOST_NAMED_MAX {

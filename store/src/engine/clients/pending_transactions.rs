@@ -1,4 +1,8 @@
 //! Transactions on their way into the log, and the contents that they bring.
+//!
+//! A small content travels in the log entry. A large one is a file in staging, which is *offered* to the other nodes
+//! under a *ticket*. Its transaction waits until a majority has stored it, so that the entry never names bytes that one
+//! failed disk could take away.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +20,7 @@ use crate::contents::Ticket;
 /// Upper bound for the size of an encoded change without its operations.
 pub(super) const CHANGE_FRAME_BYTES: usize = 64;
 
-/// A file in staging that was a draft.
+/// A file in staging that a client has written as a draft, and that its transaction has taken over.
 #[derive(Debug)]
 pub(in crate::engine) struct StagedFile {
     pub(super) name: Name,
@@ -33,7 +37,7 @@ pub(in crate::engine) enum FileContent {
 }
 
 impl FileContent {
-    /// The same with another mode for a new file.
+    /// Sets the mode that the file gets if it is new.
     pub(super) fn with_mode(mut self, new: u16) -> Self {
         match &mut self {
             Self::Here(Incoming { attributes, .. }) | Self::Large(_, attributes) => {
@@ -43,7 +47,7 @@ impl FileContent {
         self
     }
 
-    /// Its size in an entry.
+    /// Its size in an entry, which has the bytes of a small content but not those of a large one.
     pub(super) fn bytes(&self) -> usize {
         match self {
             Self::Here(new) => new.bytes(),
@@ -73,20 +77,23 @@ pub(in crate::engine) struct Part {
 #[derive(Debug)]
 pub(in crate::engine) struct PendingTransaction {
     pub(super) request: Request,
-    /// Large contents are tickets, with the attributes for new files.
+    /// The transaction. `Ok` is a small content; `Err` is no error, but the ticket of a large one, with the attributes
+    /// for a new file.
     pub(super) asked: Transaction<Result<Incoming, (Ticket, Attributes)>>,
     /// `None` until a majority holds the content.
     pub(super) parts: BTreeMap<Ticket, Option<Part>>,
-    /// Nodes that cannot take one of the contents.
+    /// Nodes that cannot take one of the contents. The transaction is refused once the others are no majority.
     pub(super) refused: BTreeSet<NodeId>,
-    /// The former names of the files that the content worker takes over.
+    /// The names that the files had as drafts. If the transaction is refused, those that the content worker has not
+    /// taken over yet are deleted.
     pub(super) drafts: Vec<Name>,
     /// Paths that get a former version, with its attributes.
     pub(super) returning: BTreeSet<RelPath>,
 }
 
 impl PendingTransaction {
-    /// Whether it needs several offers at a time.
+    /// Whether it needs several offers at a time. The number of open offers is limited, so two such transactions could
+    /// each hold some and wait for the other's.
     pub(super) fn has_several(&self) -> bool {
         self.parts.len() > 1
     }

@@ -1,4 +1,8 @@
-//! Requests that wait until an entry stands in the folders, of this node's clients and of other nodes.
+//! Keeps the `wait` requests: each waits until folders show an entry of the log.
+//!
+//! A client's wait may include the folders of other nodes, which are asked by message. A node that cannot confirm at
+//! once replies with its reason, and *owes* a second answer for when it can. The asker repeats its question, which
+//! tells each side that the other is still there.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +14,13 @@ use crate::engine::cluster::peer_requests::PeerResponse;
 
 /// Waits of clients at a time; one more is answered `Busy`.
 pub(in crate::engine) const WAITS_MAX: usize = 256;
-/// Unanswered questions that are remembered for each other node.
+/// Unanswered questions that are remembered for each other node. A further one is answered when it is repeated.
 const OWED_MAX: usize = 256;
 /// Interval after which a question is repeated.
 pub(in crate::engine) const ASK_AGAIN_MS: u64 = 1_000;
 /// A node that was silent for so long counts as unreachable.
 pub(in crate::engine) const SILENT_MS: u64 = 5_000;
-/// A question that is not repeated for so long is forgotten.
+/// A question that is not repeated for so long is forgotten: its wait has ended, of which no message tells.
 const FORGET_MS: u64 = 4 * ASK_AGAIN_MS;
 
 /// Another node whose folder may lack the entry.
@@ -26,7 +30,7 @@ struct PeerProgress {
     asked_ms: u64,
     /// Time of the last answer, or of the first question.
     heard_ms: u64,
-    /// Its reason, as it gave it.
+    /// Why its folder lacks the entry, in its own words.
     why: Option<String>,
 }
 
@@ -77,7 +81,7 @@ impl PlacementWait {
         self.missing.iter().find(|(_, peer)| is_silent(peer)).map(|(id, _)| *id)
     }
 
-    /// Nodes that are to be asked again now.
+    /// The nodes whose question is due to be repeated. They count as asked now.
     pub(super) fn ask_again(&mut self, now_ms: u64) -> Vec<NodeId> {
         let mut again = Vec::new();
         for (id, peer) in &mut self.missing {
@@ -154,14 +158,21 @@ impl PlacementWaits {
         response: PeerResponse,
         now_ms: u64,
     ) {
+        // The wait may have ended, or the node may have confirmed already.
         let Some(wait) = self.of_clients.get_mut(&number) else { return };
         let Some(peer) = wait.missing.get_mut(&from) else { return };
         match response {
+            // A confirmation of an earlier entry may answer a question that had this number before a restart.
             PeerResponse::Placed { index } if index >= wait.goal.index => {
                 wait.missing.remove(&from);
             }
+            // That node needs a person, so more waiting would not help.
             PeerResponse::Blocked { why } => self.end(number, Answer::Blocked(why)),
-            PeerResponse::Waits { why } => (peer.heard_ms, peer.why) = (now_ms, Some(why)),
+            PeerResponse::Waits { why } => {
+                peer.heard_ms = now_ms;
+                peer.why = Some(why);
+            }
+            // Any other answer shows only that the node is alive.
             PeerResponse::Placed { .. }
             | PeerResponse::Why(_)
             | PeerResponse::HeldFiles(_)
@@ -186,14 +197,14 @@ impl PlacementWaits {
         }
     }
 
-    /// Removes a question that another node has just repeated.
+    /// Removes a question that another node has just repeated, and returns its goal with what was found out for it.
     pub(super) fn take_repeated(
         &mut self,
         from: NodeId,
         number: u64,
         asked: &WaitGoal,
     ) -> Option<WaitGoal> {
-        // A node that was restarted uses its numbers again.
+        // A node that was restarted uses its numbers again, so the same number may be another question.
         let goal = self.owed.remove(&(from, number))?.goal;
         (goal.index == asked.index && goal.below == asked.below).then_some(goal)
     }

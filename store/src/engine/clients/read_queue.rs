@@ -1,4 +1,8 @@
-//! Reads from their arrival until the log has confirmed and this node has applied enough.
+//! Keeps fresh reads until this node can answer them with all that was committed before they arrived.
+//!
+//! A read first waits for a *question* to the log, which has a majority confirm the index that is committed. Then it
+//! waits until this node has applied that index. A new read never joins the question that is out, whose index may be
+//! from before the read arrived.
 
 use pickbox_raft_core::ids::{Incarnation, Index, ReadId};
 use pickbox_types::requests::{Answer, Request};
@@ -9,7 +13,7 @@ pub(in crate::engine) const READS_MAX: usize = 1_024;
 pub(in crate::engine) const READ_MS: u64 = 10_000;
 /// Reads answered in one pass. More would delay edits and other clients.
 const ANSWERED_PER_PASS: usize = 128;
-/// Questions to the log before a read is refused.
+/// Questions to the log before a read is refused. The second one gets a read over a change of the leader.
 const TRIES_MAX: u32 = 2;
 
 /// The read of one client.
@@ -99,13 +103,13 @@ impl ReadQueue {
         self.applying.iter().any(|(index, _)| *index <= applied)
     }
 
-    /// Removes the reads for which `is_it` holds, wherever they wait.
-    fn take(&mut self, is_it: impl Fn(&QueuedRead) -> bool) -> Vec<QueuedRead> {
+    /// Removes the reads for which `is_meant` holds, wherever they wait.
+    fn take(&mut self, is_meant: impl Fn(&QueuedRead) -> bool) -> Vec<QueuedRead> {
         let asked = self.asked.iter_mut().map(|(_, reads)| reads);
         let applying = self.applying.iter_mut().map(|(_, reads)| reads);
         let mut taken = Vec::new();
         for reads in std::iter::once(&mut self.waiting).chain(asked).chain(applying) {
-            taken.extend(reads.extract_if(.., |read| is_it(read)));
+            taken.extend(reads.extract_if(.., |read| is_meant(read)));
         }
         self.applying.retain(|(_, reads)| !reads.is_empty());
         taken
@@ -114,14 +118,18 @@ impl ReadQueue {
     /// Refuses the reads that have waited too long, with the reason.
     pub(super) fn refuse_late(&mut self, now_ms: u64, applied: Index) {
         let is_late = |read: &QueuedRead| now_ms.saturating_sub(read.since_ms) >= READ_MS;
+        // The confirmed reads are set aside, so that `take` finds only those that no majority has confirmed.
         let mut applying = std::mem::take(&mut self.applying);
-        // While confirmed reads are being answered there is a majority, and the others get their turn.
+        // While confirmed reads are being answered there is a majority. The others are late only because of the load,
+        // and get their turn.
         let is_served = applying.iter().any(|(index, _)| *index <= applied);
         if !is_served {
             for read in self.take(is_late) {
                 (read.request.reply)(Answer::NoQuorum);
             }
         }
+        // These are confirmed, but this node is slow to apply. A read whose index is applied is never refused, since
+        // its answer is about to come.
         for (_, reads) in applying.iter_mut().filter(|(index, _)| *index > applied) {
             for read in reads.extract_if(.., |read| is_late(read)) {
                 (read.request.reply)(Answer::Behind);
@@ -129,7 +137,7 @@ impl ReadQueue {
         }
         applying.retain(|(_, reads)| !reads.is_empty());
         self.applying = applying;
-        // A question without reads must not delay the next one.
+        // Only one question is out at a time, so one whose reads are all refused would delay the next.
         self.asked.take_if(|(_, reads)| reads.is_empty());
     }
 

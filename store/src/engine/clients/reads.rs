@@ -1,4 +1,5 @@
-//! Fresh reads (promise P5): an answer that is not older than its question, on any node.
+//! Fresh reads: an answer that is not older than its question, on any node. Some changes pass through here too, so that
+//! they are checked against all that the cluster has committed.
 //!
 //! The log is asked for the index that a reader must have applied (`ReadIndex`; Ongaro's thesis, 6.4):
 //! the leader notes its commit index and makes sure that it still leads. This uses no clock and no lease.
@@ -19,11 +20,12 @@ use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 
 impl Engine {
-    /// Accepts a read.
+    /// Accepts a read. It is answered at once if the client accepts stale state or no later entry matters.
     pub(in crate::engine) fn read(&mut self, request: Request) -> Result<(), Fatal> {
         if request.freshness == Freshness::Local || self.is_decided(&request.query) {
             return self.answer_read(request);
         }
+        // Updates the halt for a full disk, which is checked next.
         self.is_short_of_space();
         if let Some(refusal) = self.halted_answer(Activity::Read) {
             // This node applies nothing now, so the read would wait for long.
@@ -36,7 +38,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Whether later entries of the log cannot change the answer.
+    /// Whether later entries of the log cannot change the answer: the query names an entry that this node has applied.
     fn is_decided(&self, query: &Query) -> bool {
         let (Query::Cat { index, .. }
         | Query::Version { index, .. }
@@ -45,6 +47,7 @@ impl Engine {
             | FileQuery::Past(PastQuery::Tree(TreeQuery { index, .. })),
         )) = query
         else {
+            // An empty draft (a file that a client fills before it commits it) reads nothing from the log.
             return matches!(query, Query::File(FileQuery::Draft { from: None, .. }));
         };
         *index <= self.index.position().index
@@ -57,17 +60,20 @@ impl Engine {
         }
     }
 
-    /// The log answers; `None` if it could not confirm an index.
+    /// Takes the log's answer to a question: the index that its reads must see, or `None` if it could not confirm one.
     pub(in crate::engine) fn read_at(
         &mut self,
         id: ReadId,
         index: Option<Index>,
     ) -> Result<(), Fatal> {
+        // The question is gone if all its reads were refused meanwhile.
         let Some(reads) = self.clients.reads.take_question(id) else { return Ok(()) };
         let Some(index) = index else {
             self.clients.reads.retry(reads);
             return Ok(());
         };
+        // A `wait` needed only the index. It waits for the entries itself, with the client's timeout instead of that of
+        // reads.
         let is_wait = |read: &QueuedRead| matches!(read.request.query, Query::Wait { .. });
         let (waits, reads): (Vec<_>, Vec<_>) = reads.into_iter().partition(is_wait);
         self.clients.reads.confirm(index, reads);
@@ -95,7 +101,7 @@ impl Engine {
         self.clients.reads.give_up(answer);
     }
 
-    /// Reads or changes one of the agreed lists.
+    /// Reads or changes the list of mirrors or that of rules.
     fn answer_list_request(&mut self, request: Request) -> Result<(), Fatal> {
         if matches!(request.query, Query::Mirrors(_)) {
             self.answer_mirror_read(request);
@@ -104,6 +110,7 @@ impl Engine {
         self.rules_request(request)
     }
 
+    /// Carries out a request about files, now that this node has applied enough.
     fn answer_file_read(&mut self, request: Request, query: FileQuery) -> Result<(), Fatal> {
         match query {
             FileQuery::Draft { from, announced_bytes } => {
@@ -118,6 +125,7 @@ impl Engine {
         Ok(())
     }
 
+    /// Carries out a request, now that this node has applied enough.
     fn answer_read(&mut self, request: Request) -> Result<(), Fatal> {
         let lines = match &request.query {
             Query::Log(path) => self.versions(path)?,
@@ -131,6 +139,7 @@ impl Engine {
                 let offset = *offset;
                 return match self.version_named(path, *index)? {
                     Ok(version) => self.cat(request, Some(version.body), offset),
+                    // The path never had a version, so there are no others to suggest.
                     Err(none) if none.there.is_empty() => {
                         (request.reply)(Answer::NotFound);
                         Ok(())
@@ -154,7 +163,8 @@ impl Engine {
                 return Ok(());
             }
             Query::Resolve { .. } => return self.resolve(request),
-            // A change waits for the read too, because another node may have raised the level a moment ago.
+            // A change needs a certain level (the features that all members have), and another node may have raised
+            // that a moment ago.
             Query::Rules | Query::ChangeRules(_) | Query::Mirrors(_) => {
                 return self.answer_list_request(request);
             }
@@ -165,6 +175,7 @@ impl Engine {
                 let query = query.clone();
                 return self.answer_file_read(request, query);
             }
+            // These never get here: they are handled without a read, or a wait has left in `read_at`.
             Query::Put { .. }
             | Query::Remove { .. }
             | Query::Status

@@ -1,4 +1,7 @@
-//! The newest changes of the folder, and the clients that follow them.
+//! The newest changes of the folder, and the clients that wait for more.
+//!
+//! A client that follows a path must get every change or learn that it has missed some. So memory is freed only by
+//! whole entries of the log, and the *floor* says after which entry the changes are complete.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, VecDeque};
@@ -16,7 +19,7 @@ use crate::agreed::Touched;
 pub(in crate::engine) const KEPT_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Upper bound for the size of a change without its paths.
 const CHANGE_BYTES: usize = 256;
-/// Changes in one answer; more only if one entry made them.
+/// Changes in one answer. The changes of one entry are never divided, since a client continues after an entry.
 const ANSWER_MAX: usize = 1_000;
 /// Requests that may wait for a change.
 pub(in crate::engine) const WATCHES_MAX: usize = 4_096;
@@ -43,7 +46,8 @@ pub(super) struct PathChange {
 }
 
 impl PathChange {
-    /// `None` if clients would see no difference.
+    /// The change that clients are told of. `None` if they would see no difference, or if the path is too long to be
+    /// named.
     fn of(touched: &Touched, index: Index, by: NodeId) -> Option<Self> {
         let Touched { path, from, since, before, after, .. } = touched;
         let path = path.clone()?;
@@ -71,7 +75,7 @@ impl PathChange {
     fn concerns(&self, below: &RelPath) -> bool {
         let paths = || self.from.iter().chain([&self.path]);
         let moved = self.from.is_some();
-        paths().any(|path| path.is_within(below) || moved && below.is_within(path))
+        paths().any(|path| path.is_within(below) || (moved && below.is_within(path)))
     }
 }
 
@@ -98,7 +102,7 @@ pub(in crate::engine) struct RecentChanges {
     bytes: usize,
     /// The changes of all later entries are here.
     pub(super) floor: Index,
-    /// The table has the changes up to this entry.
+    /// A checkpoint has stored the changes up to this entry.
     pub(super) saved: Index,
     /// Waiting clients have heard of the changes up to this entry.
     pub(super) told: Index,
@@ -120,7 +124,8 @@ impl RecentChanges {
         self.kept.push_back(change);
     }
 
-    /// Forgets the oldest changes if there are too many; those of one entry together.
+    /// Forgets the oldest changes if there are too many. Forgetting one raises the floor to its entry, so the rest of
+    /// that entry goes too.
     pub(super) fn shrink(&mut self) {
         while let Some(first) = self.kept.front()
             && (self.bytes > KEPT_BYTES_MAX || first.index <= self.floor)
@@ -147,6 +152,7 @@ impl RecentChanges {
         let start = self.kept.partition_point(|change| change.index <= after);
         let mut found: Vec<&PathChange> = Vec::new();
         for change in self.kept.range(start..) {
+            // A full answer ends only between two entries.
             if let Some(last) = found.last().map(|last| last.index)
                 && found.len() >= ANSWER_MAX
                 && last < change.index
@@ -157,6 +163,7 @@ impl RecentChanges {
                 found.push(change);
             }
         }
+        // A client that comes from another node may be ahead of this one, and must not be sent back.
         (found, after.max(applied))
     }
 
@@ -186,7 +193,8 @@ impl RecentChanges {
         self.waiting.front().map(|poll| poll.due_ms)
     }
 
-    /// Takes the waiting requests if one of them may have to be answered.
+    /// Takes the waiting requests if there is a new change or a time is over. Otherwise each pass would search for
+    /// thousands of requests in vain.
     pub(super) fn take_waiting(&mut self, now_ms: u64) -> Option<VecDeque<LongPoll>> {
         let newest = self.kept.back().map_or(Index::ZERO, |change| change.index);
         let is_due = self.due_ms().is_some_and(|due_ms| due_ms <= now_ms);
@@ -208,14 +216,18 @@ impl RecentChanges {
 /// The changes of an entry without intermediate names: where files exchange their names, one of them gets a
 /// temporary name within the entry, which no folder ever shows.
 fn in_effect(touched: &[Touched]) -> Cow<'_, [Touched]> {
+    // Only renames can have intermediate names, so most entries need no copy.
     if touched.iter().all(|touch| touch.from.is_none()) {
         return Cow::Borrowed(touched);
     }
+    // For each file, the position of its latest change in `all`.
     let mut last: HashMap<FileId, usize> = HashMap::new();
     let mut all: Vec<Option<Touched>> = Vec::with_capacity(touched.len());
     for touch in touched {
         let mut touch = touch.clone();
         let passing = last.insert(touch.id, all.len()).and_then(|at| all.get_mut(at));
+        // The file moves on from where its previous change left it: the two become one change, from the first place to
+        // the last.
         if let Some(passing) = passing
             && touch.from.is_some()
             && let Some(former) = passing.take_if(|former| former.path == touch.from)

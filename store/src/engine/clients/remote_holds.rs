@@ -1,8 +1,9 @@
-//! Lists, approves and rejects the changes that another node holds.
+//! Lists, approves and rejects a *hold* of another node: its deletions or overwrites that await a person's decision.
+//! Only that node, the *holder*, knows them, so the request is sent on to it.
 //!
 //! The node that gets the request first asks for the status of the holder. So it knows before it sends anything whether
-//! the holder is offline or too old. A decision is sent once and never queued: the hold may have grown by the time an
-//! offline node is back.
+//! the holder is offline or too old, and can say that nothing was changed. A decision is sent once and never queued: by
+//! the time an offline node is back, the hold may have grown beyond what the person saw.
 
 use pickbox_raft_core::ids::NodeId;
 use pickbox_types::level::Level;
@@ -20,7 +21,8 @@ const ANSWER_MS: u64 = 10_000;
 const SENT_MAX: usize = 64;
 
 impl Engine {
-    /// The other member that the id of a hold names. A choice of all holds always means this node.
+    /// The other member that the id of a hold (`NODE-NUMBER`) names; `None` if it names no other member. A choice of
+    /// all holds always means this node.
     pub(super) fn holder_of(&self, choice: &HoldChoice) -> Option<NodeId> {
         let HoldChoice::One(id) = choice else { return None };
         let (node, _) = id.rsplit_once('-')?;
@@ -54,10 +56,13 @@ impl Engine {
             _ => return Err(Answer::NotFound),
         };
         let is_listing = matches!(question, PeerRequest::HeldFiles { .. });
+        // It was a member when the request arrived.
         let Some(holder) = self.holder_of(&HoldChoice::One(hold)) else {
             return Err(Answer::NoHold("the host of that hold has left the cluster".to_owned()));
         };
         let name = self.member_name(holder);
+        // `None`: the holder did not answer the request for its status. Listing and deciding came with different
+        // versions, so each has its own check.
         match self.cluster.peer_statuses.current(holder) {
             None if is_listing => Err(Answer::Unreachable(format!(
                 "{name} is offline or does not answer, and only {name} knows its held files. Try again when it is back"
@@ -80,7 +85,7 @@ impl Engine {
         }
     }
 
-    /// Answers a decision that a person made on this node or on another one.
+    /// Answers a request about a hold of this node, which a person made on this node or on another one.
     pub(in crate::engine) fn answer_decider(
         &mut self,
         decider: Decider,
@@ -93,6 +98,7 @@ impl Engine {
             }
             Decider::Peer { from, number, hold } => (from, number, hold),
         };
+        // The daemon's log on this host records which host the decision came from.
         let logged = |count| {
             log::warn!("event=hold_decided_remotely hold={hold} by={}", self.member_name(from));
             u64::try_from(count).unwrap_or(u64::MAX)

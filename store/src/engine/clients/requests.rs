@@ -1,4 +1,7 @@
-//! Requests of clients, and their writes through the log.
+//! The entrance for all requests of clients, and the one queue through which their writes reach the log.
+//!
+//! A request is answered at once from what this node knows, or handed to the part that waits on its behalf. One that
+//! must not be decided on stale state goes through `read`, which first lets this node catch up with the cluster.
 
 use pickbox_types::files::{FileAnswer, FileRefusal, Source, Step, Transaction};
 use pickbox_types::op::{Op, Refusal};
@@ -28,6 +31,8 @@ impl Engine {
             }
             Query::Cluster => self.request_cluster_status(request)?,
             Query::Held => (request.reply)(Answer::Held(self.holds()?)),
+            // Only the host that has a hold knows its files. Its status is fetched first, to learn whether it is online
+            // and new enough; then the request is sent on to it.
             Query::HeldFiles { hold, .. }
                 if self.holder_of(&HoldChoice::One(hold.clone())).is_some() =>
             {
@@ -35,6 +40,8 @@ impl Engine {
             }
             Query::HeldFiles { hold, skip } => (request.reply)(self.held_files(&hold, skip)?),
             Query::IgnoredFiles { skip } => (request.reply)(self.ignored_files(skip)?),
+            // The hold is another host's, and only that host can decide it. The decision is sent on once its status is
+            // here.
             Query::Approve(choice) | Query::Reject(choice) if self.holder_of(&choice).is_some() => {
                 self.request_cluster_status(request)?;
             }
@@ -48,7 +55,8 @@ impl Engine {
                 (request.reply)(answer);
             }
             Query::Scrub(kind) => (request.reply)(self.order_scrub(kind)?),
-            // The first two ask all members, including those that joined a moment ago.
+            // These depend on the latest agreed state. The first two ask all members, including those that joined a
+            // moment ago.
             Query::RaiseLevel
             | Query::CompareClocks
             | Query::Log(_)
@@ -71,6 +79,8 @@ impl Engine {
             Query::Why(path) => self.why(request, &path)?,
             Query::SetHook(status) => (request.reply)(self.set_hook(*status)),
             Query::ClearHook(name) => (request.reply)(self.clear_hook(&name)),
+            // Without a board of alerts (the cluster is too old, or no hook could use one) there is nothing to change.
+            // The next arm tells the client so.
             Query::ChangeAlerts(change) if self.index.alert_board().is_some() => {
                 self.take_write(ApiWrite::new(request, Op::Alerts(change)));
             }
@@ -80,7 +90,8 @@ impl Engine {
             Query::Flush { below, timeout_ms } => self.flush(request, below, timeout_ms),
             Query::Wait { index: Some(index), .. } => self.wait_for(request, index)?,
             Query::Wait { index: None, .. } => {
-                // Only a majority can say what is committed.
+                // The wait is for all that is committed. Only a majority can say what that is, even if the client asked
+                // for a local read.
                 self.read(Request { freshness: Freshness::Fresh, ..request })?;
             }
         }
@@ -105,21 +116,23 @@ impl Engine {
         self.transact(request, Transaction { steps: vec![step], ..Transaction::default() })
     }
 
-    /// Queues a write for the next proposal.
+    /// Queues a write for the next proposal, or refuses it.
     pub(in crate::engine) fn take_write(&mut self, write: ApiWrite) {
-        // These halts must not cost a running command its lock, nor keep a service from being stopped or an alert
-        // from being recorded.
-        let is_mild = |halt| matches!(halt, Halt::Paused | Halt::OnReserve);
-        let is_exempt = (write.keeps_lock() || matches!(write.op, Op::Service(_) | Op::Alerts(_)))
-            && self.gates().stopping(Activity::Write).all(is_mild);
-        if let Some(refusal) = self.halted_answer(Activity::Write).filter(|_| !is_exempt) {
+        let is_exempt =
+            passes_mild_halts(&write) && self.gates().stopping(Activity::Write).all(is_mild);
+        if let Some(refusal) = self.halted_answer(Activity::Write)
+            && !is_exempt
+        {
             self.end_write(write, refusal);
             return;
         }
+        // This is longer than an election takes. A write that was never proposed is certain not to happen, whereas a
+        // queued one might be committed long after its client has given up.
         if self.has_no_leader_for(REFUSED_AFTER_MS) {
             self.end_write(write, Answer::NoQuorum);
             return;
         }
+        // Queued writes keep their bytes in memory.
         if !self.outbound.api_writes.has_room_for(&write) {
             self.end_write(write, Answer::Busy);
             return;
@@ -135,16 +148,36 @@ impl Engine {
         }
         self.clients.reads.give_up(&answer);
         self.clients.barriers.flushes.give_up(&answer);
+        // A report about a path is useful even without the facts of the other nodes.
         self.clients.barriers.path_reports.answer_all();
         self.clients.barriers.decisions.give_up(|_| true);
         self.cluster.peer_statuses.give_up(&answer);
         self.clients.barriers.waits.give_up(&answer);
         self.clients.content_reads.give_up(&answer);
         self.give_up_drafts(&answer);
+        // A supervisor that has paused its service for a cut is told to let it run.
         for (request, run) in self.cuts.release_supervisors() {
             (request.reply)(Answer::PauseService(run));
         }
         self.deletions.rejections.give_up();
         self.clients.changes.give_up(&answer);
+    }
+}
+
+/// Whether a node under this halt still follows the log and has a sound state, so that it can see a write through.
+/// The other halts that stop writes mean that it applies no entries, or that its state differs from the majority's.
+fn is_mild(halt: Halt) -> bool {
+    // `OnReserve`: the disk is full, but the node is the writer of a service and goes on sending that service's changes.
+    matches!(halt, Halt::Paused | Halt::OnReserve)
+}
+
+/// Whether a write is accepted under a mild halt. None of these changes a file, and a refusal would do harm.
+fn passes_mild_halts(write: &ApiWrite) -> bool {
+    match write.op {
+        // The record of a service says how a turn ended, whether its writer has sent everything, and what the admin
+        // wants: without it, the service could be neither stopped nor handed over. And alerts must still be recorded.
+        Op::Service(_) | Op::Alerts(_) => true,
+        // A running command would lose its lock without renewals, and others would wait for one that is not released.
+        _ => write.keeps_lock(),
     }
 }

@@ -1,9 +1,12 @@
-//! Restores: a transaction that names versions is proposed when their bytes are at hand.
+//! Restores: a transaction that names old versions is proposed when their bytes are at hand.
 //!
-//! Small versions that this node has are read into the entry. The others become drafts, as if a client had
-//! written them ([`crate::engine::clients::drafts`]): they are fetched from any node that has them, and a
-//! majority of disks holds them before the entry is proposed. The history may drop its own copies meanwhile.
-//! If one version cannot be found, nothing is changed, and the answer names all such versions.
+//! Small versions that this node has are read into the entry. The others become *drafts*, files in staging, as if a
+//! client had written them. They are fetched from any node that has them, and *offered* to the others until a majority
+//! of disks holds them. So the history may drop its own copies meanwhile. If one version cannot be found, nothing is
+//! changed, and the answer names all such versions.
+//!
+//! The *level* says which features all members have. Below `Level::RULES`, a transaction has no step that sets
+//! attributes.
 
 use std::collections::BTreeSet;
 
@@ -77,8 +80,10 @@ impl Engine {
         let mut asked = asked;
         let mut paths = BTreeSet::new();
         asked.steps = with_attributes(asked.steps, &found);
-        // Below level 8 an operation of about the same size stands in for each step that was added.
+        // The bytes of versions get only the room that the steps leave in the entry.
         let taken = CHANGE_FRAME_BYTES + asked.bytes(size);
+        // The added steps cannot be used yet. `rights_of` makes a somewhat larger operation for each, which needs room
+        // too.
         if self.index.level() < Level::RULES {
             let added = asked.steps.extract_if(.., |step| matches!(step, Step::Attributes(..)));
             paths.extend(added.map(|step| step.target().clone()));
@@ -90,10 +95,12 @@ impl Engine {
         Ok(())
     }
 
+    /// Why a transaction is refused before any of its contents is looked at.
     fn restore_refusal(&self, asked: &Transaction) -> Option<Answer> {
-        let is_new = asked.level() >= Level::RULES
+        // An entry that a member's version cannot read would stop that member.
+        let needs_level = asked.level() >= Level::RULES
             || asked.contents().any(|source| matches!(source, Source::Past(_)));
-        if is_new && self.index.level() < asked.level().max(Level::RULES) {
+        if needs_level && self.index.level() < asked.level().max(Level::RULES) {
             let why =
                 "this transaction needs the upgrade to be finished: run `pickbox finish-upgrade`";
             return Some(Answer::Blocked(why.to_owned()));
@@ -101,6 +108,7 @@ impl Engine {
         (self.clients.drafts.returning.len() >= RETURNING_MAX).then_some(Answer::Busy)
     }
 
+    /// What a source stands for: a version whose bytes are to be gathered, or a content that the client has given.
     fn restored_content(
         &mut self,
         source: Source,
@@ -149,8 +157,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Whether a transaction gets all offers that it needs. Two that each hold some offers and need more would
-    /// wait for each other.
+    /// Whether a transaction can get all offers that it needs. Their number is limited, so two that each hold some and
+    /// need more would wait for each other. One with a single offer holds nothing while it waits.
     fn may_propose(&self, restore: &PendingRestore) -> bool {
         restore.large_count() < 2
             || !self.clients.drafts.ahead.iter().any(PendingTransaction::has_several)
@@ -162,6 +170,8 @@ impl Engine {
         self.clients.drafts.returning.iter().any(|one| one.has_to_gather() || is_ready(one))
     }
 
+    /// Takes the drafts that are filled, and begins further versions, a bounded number in one pass. `Err` ends the
+    /// restore.
     fn gather(&mut self, restore: &mut PendingRestore) -> Result<Result<(), Answer>, Fatal> {
         while let Ok(FilledDraft { position, answer }) = restore.drafts.1.try_recv() {
             restore.filling -= 1;
@@ -189,6 +199,7 @@ impl Engine {
         let Some(RestoredContent::Version(_, new)) = restore.contents.get(position) else {
             return Ok(());
         };
+        // Directories and symlinks have no bytes to gather.
         let Body::File { size, content } = new.body else {
             let new = new.clone();
             restore.set(position, FileContent::Here(new));
@@ -209,6 +220,7 @@ impl Engine {
             // draft is removed when it is old.
             let _ = filled.try_send(FilledDraft { position, answer });
         });
+        // The engine is its own client here, and the query is only a placeholder.
         let query = Query::File(FileQuery::Draft { from: None, announced_bytes: 0 });
         let request = Request { query, freshness: Freshness::Local, reply };
         self.begin_draft_of(request, Some((content, size)), 0)
@@ -226,6 +238,7 @@ impl Engine {
         };
         let draft = match answer {
             Answer::File(FileAnswer::Draft(draft)) => draft,
+            // Gathering goes on, so that the answer names all lost versions at once.
             Answer::Unavailable(why) => {
                 restore.lost.push(name.clone());
                 restore.why = why;
@@ -252,6 +265,7 @@ impl Engine {
             self.end_restore(restore, answer);
             return Ok(());
         }
+        // All large contents have to be on offer at once. With more than that, the transaction would wait for ever.
         if restore.large_count() > VERSIONS_AHEAD_MAX {
             let too_much = Answer::File(FileAnswer::Not(FileRefusal::TooMuch));
             self.end_restore(restore, too_much);
@@ -301,9 +315,9 @@ impl Engine {
         }
     }
 
-    /// Below level 8, which has a step for it: the operations that restore the modes of existing files.
-    /// They are in the same entry, so that no node shows the new bytes with the former rights, and after the
-    /// bytes, so that the history keeps the displaced version with its own rights.
+    /// The operations that restore the permissions of existing files, at a level that has no step for that. They are in
+    /// the same entry, so that no node shows the new bytes with the former permissions. They come after the bytes, so
+    /// that the history keeps the displaced version with its own permissions.
     ///
     /// RACE: if a directory takes the place of one of the files, or a lock is taken, before the entry is
     /// applied, the bytes stay as they are, and a file may have the former mode.
@@ -311,6 +325,8 @@ impl Engine {
         let Op::Transact(asked) = &write.op else { return Ok(Vec::new()) };
         let mut ops = Vec::new();
         for step in &asked.steps {
+            // A new file gets its attributes with its bytes, and a write over a directory is refused anyway. So only an
+            // existing file with other attributes needs an operation.
             if let Step::Put { path, content: Incoming { attributes, .. } } = step
                 && write.returning.contains(path)
                 && let Some(found) = self.index.find(path)?
@@ -327,7 +343,8 @@ impl Engine {
     }
 }
 
-/// A version with its bytes in the entry. The log checks those by their SHA-256, also if the version had a tree.
+/// A version with its bytes in the entry. The log checks such bytes by their SHA-256, so a content that was named by
+/// the root of a hash tree gets that name instead.
 fn with_bytes(new: &Incoming, data: Vec<u8>) -> Incoming {
     let body = match new.body {
         Body::File { size, content } if content.is_tree() => {
@@ -354,8 +371,9 @@ fn with_attributes(steps: Vec<Step<usize>>, contents: &[RestoredContent]) -> Vec
     steps.into_iter().flat_map(both).collect()
 }
 
-/// Whether a write of bytes leaves a file with other attributes than these.
+/// Whether a file's mode, extended attributes or owner differ from the wanted ones. A write of bytes leaves them so.
 fn is_other(there: &Attributes, wanted: &Attributes) -> bool {
+    // A version without an owner leaves the owner as it is.
     let is_owned = wanted.owner.is_none() || wanted.owner == there.owner;
     (there.mode, &there.xattrs) != (wanted.mode, &wanted.xattrs) || !is_owned
 }

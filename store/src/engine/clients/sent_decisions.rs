@@ -1,4 +1,8 @@
-//! Approvals and rejections that were sent to another node and wait for its answer.
+//! Requests about another node's *hold* (changes that await a person's decision), while they wait for that node's
+//! answer: approvals, rejections, and listings of the held files.
+//!
+//! A decision is sent only once, since the hold may grow beyond what the person saw. So without an answer, its outcome
+//! is unknown.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +13,13 @@ use pickbox_types::requests::{Answer, Query, Request};
 #[derive(Debug)]
 pub(super) struct SentDecision {
     pub(super) request: Request,
-    /// The node that holds the deletions.
+    /// The node that has the hold.
     pub(super) holder: NodeId,
     pub(super) holder_name: String,
     pub(super) until_ms: u64,
 }
 
-/// All of them, by the numbers of their messages.
+/// The requests that wait, by the numbers of their messages.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct SentDecisions {
     waiting: BTreeMap<u64, SentDecision>,
@@ -34,7 +38,7 @@ impl SentDecisions {
         self.last
     }
 
-    /// Passes the answer of a node on to the client.
+    /// Passes the answer of a node on to the client, if the request with that number went to that node and still waits.
     pub(in crate::engine) fn answer(&mut self, from: NodeId, number: u64, answer: Answer) {
         let mut found = self.waiting.extract_if(number..=number, |_, sent| sent.holder == from);
         if let Some((_, sent)) = found.next() {
@@ -42,9 +46,10 @@ impl SentDecisions {
         }
     }
 
-    /// Tells the clients of these decisions that the outcome is unknown.
+    /// Tells the clients of the chosen requests that no answer came.
     pub(super) fn give_up(&mut self, is_meant: impl Fn(&SentDecision) -> bool) {
         for (_, sent) in self.waiting.extract_if(.., |_, sent| is_meant(sent)) {
+            // A listing changes nothing, so it can simply be repeated.
             if matches!(sent.request.query, Query::HeldFiles { .. }) {
                 let why = format!("{} did not answer. Try again", sent.holder_name);
                 (sent.request.reply)(Answer::TimedOut(why));

@@ -1,9 +1,15 @@
-//! The one answer to "does this folder show entry N below this path?". `WAIT` gives it, and so `lock`, `once` and the hook
-//! runner. `placed_index` and `/serving` follow from it.
+//! The one answer to "does this folder show entry N of the log below this path?". `WAIT` gives it, and so do `lock`,
+//! `once` and the hook runner. `placed_index` and `/serving` follow from it. A wrong yes lets a program work on stale
+//! files, so every doubt means no.
 //!
-//! The answer is no while a file that the log changed up to that entry is [unplaced](crate::engine::inbound::unplaced) or
-//! waits behind a change of this disk, while owners are being corrected, while a mount hides files at the path, and while
-//! the folder is not at its path. A local change on top of the current version leaves it yes.
+//! The answer is no:
+//!
+//! - while a file that the log changed up to that entry is *unplaced* (not written to the folder yet), or *outdated*
+//!   (not written because an undecided change of this disk is in its way);
+//! - while the node cannot *vouch* for the folder, because its rows may not describe the disk;
+//! - while owners are being corrected, a mount hides files at the path, or the folder is not at its path.
+//!
+//! A local change on top of the current version leaves the answer yes.
 
 use pickbox_raft::api::Command;
 use pickbox_raft_core::ids::Index;
@@ -28,7 +34,8 @@ pub(in crate::engine) struct WaitGoal {
     pub(super) index: Index,
     /// Only changes that concern this path count.
     pub(super) below: RelPath,
-    /// Some of the files that it waited for at the last look; unused for the whole folder.
+    /// Some of the files that it waited for at the last look, so that the search is repeated only when they are placed.
+    /// Unused for the whole folder.
     files: Vec<FileId>,
 }
 
@@ -37,7 +44,7 @@ impl WaitGoal {
         Self { index, below, files: Vec::new() }
     }
 
-    /// The same question for another node.
+    /// The request that asks another node whether its folder meets this goal.
     pub(super) fn question(&self) -> PeerRequest {
         PeerRequest::Placed { index: self.index, below: self.below.clone() }
     }
@@ -77,10 +84,13 @@ pub(in crate::engine) struct FolderProgress {
 }
 
 impl FolderProgress {
+    /// Whether the whole folder shows an entry.
     fn of(self, index: Index) -> Shown {
         match self.blocked {
+            // This comes first, because a halt such as a full disk does not take away what is already placed.
             _ if self.can_vouch && self.placed >= index => Shown::Yes,
             _ if self.is_halted => Shown::Blocked(Impediment::Halt),
+            // A file that is blocked only since a later entry does not concern this wait.
             Some((since, file)) if since <= index => Shown::Blocked(Impediment::File(file)),
             _ => Shown::NotYet,
         }
@@ -93,10 +103,13 @@ impl Engine {
         let position = self.index.position().index;
         let outdated = self.inbound.outdated.all().next().map(|(since, _)| since);
         let placed = match self.inbound.unplaced.since().into_iter().chain(outdated).min() {
+            // The folder is not compared with the log yet: at the start, after an outage, or while the content of an
+            // ignore file is missing. The lists of files may then be incomplete, so the last known answer stands.
             _ if !self.is_live() || self.is_recovering() || self.misses_rules() => {
                 self.inbound.unplaced.floor
             }
-            // Any file of the hold may be missing, however old it is.
+            // A person has rejected a hold, and its files are yet to come back. Any of them may be missing, however old
+            // it is.
             _ if self.deletions.decisions.has_rejection() => Index::new(0),
             // The changes of that entry are missing, those before are placed. A rejected deletion brings back a file
             // that was placed once: then this index goes down, and new waits include that file.
@@ -119,18 +132,23 @@ impl Engine {
         self.advance_filling()
     }
 
+    /// Works out how much of the log the whole folder shows, from an up-to-date view of outdated files and mounts.
     pub(in crate::engine) fn folder_progress(&mut self) -> Result<FolderProgress, Fatal> {
         self.review_outdated()?;
         self.review_mounts()?;
         let mut blocked: Vec<_> = self.inbound.stuck.blocked().iter().copied().collect();
         for (_, id) in self.inbound.outdated.all().take(CHECKED_MAX) {
-            blocked.extend(self.needs_person(id)?.then_some(id));
+            if self.needs_person(id)? {
+                blocked.push(id);
+            }
         }
-        // A former file that is not read yet may be one that the log has deleted.
+        // A host that rejoins, or whose disk was restored, has files without rows. Until such a file is read, nothing
+        // shows that the log has deleted it.
         let has_unknown_files = self.adopts_former() && !self.has_adopted();
         Ok(FolderProgress {
             placed: self.placed_index(),
             blocked: blocked.into_iter().filter_map(|id| Some((self.lacks_since(id)?, id))).min(),
+            // While the content of an ignore file is missing, the paths that it may ignore are left alone.
             can_vouch: self.may(Activity::Vouch) && !self.misses_rules() && !has_unknown_files,
             is_halted: !self.may(Activity::Barrier),
         })
@@ -142,7 +160,9 @@ impl Engine {
         goal: &mut WaitGoal,
         progress: FolderProgress,
     ) -> Result<Shown, Fatal> {
-        // A wait for no entry at all promises nothing. Clients use it to try their permissions.
+        // Programs at the path would see the mount instead of the replicated files, until a person unmounts it. A wait
+        // for no entry at all is exempt, since it promises nothing: clients use it to try their permissions. A node
+        // that cannot vouch says no below anyway.
         if progress.can_vouch
             && goal.index > Index::ZERO
             && let Some(point) = self.mounts_hiding(&goal.below)?.into_iter().next()
@@ -150,26 +170,36 @@ impl Engine {
             return Ok(Shown::Blocked(Impediment::Mount(point)));
         }
         let shown = match progress.of(goal.index) {
+            // These two answers hold for every path.
             whole @ (Shown::Yes | Shown::Blocked(Impediment::Halt)) => whole,
             whole if goal.below.is_root() => whole,
+            // The search for the files of one path relies on the rows.
             _ if !progress.can_vouch => Shown::NotYet,
             whole => self.shows_path(goal, whole)?,
         };
+        // The files are there, but may have wrong owners, so a program might be unable to use them.
         if shown == Shown::Yes && self.awaited_correction(&goal.below)?.is_some() {
             return Ok(Shown::NotYet);
         }
-        // The watcher will report a missing folder within seconds, and then the wait is blocked.
-        Ok(if shown == Shown::Yes && !self.is_folder_at_its_path() { Shown::NotYet } else { shown })
+        // The watcher notices a missing folder only within seconds, which is too late for a promise. Once it has, the
+        // wait is blocked.
+        if shown == Shown::Yes && !self.is_folder_at_its_path() {
+            return Ok(Shown::NotYet);
+        }
+        Ok(shown)
     }
 
-    /// The answer for one path, while that for the whole folder is no.
+    /// The answer for one path, while `whole`, the answer for the whole folder, is no.
     fn shows_path(&self, goal: &mut WaitGoal, whole: Shown) -> Result<Shown, Fatal> {
+        // An entry that is not applied yet may change any path, and none of its files is listed as awaited.
         if !self.may(Activity::Place) || self.index.position().index < goal.index {
             return Ok(Shown::NotYet);
         }
         goal.files.retain(|id| self.is_awaited(*id, goal.index));
         if goal.files.is_empty() {
             if self.has_symlink(&goal.below)? {
+                // A symlink can mean any file, so the whole folder counts. But `shows` has found that the path leads to
+                // no mount, and the files under mounts must not block it.
                 let has_mounts = !self.mounts.hiding().is_empty();
                 return if has_mounts { self.shows_beside_mounts(goal.index) } else { Ok(whole) };
             }
@@ -183,8 +213,8 @@ impl Engine {
         Ok(if goal.files.is_empty() { Shown::Yes } else { Shown::NotYet })
     }
 
-    /// The answer for the whole folder, except for what mounts hide. It serves for a path with a symlink, which could
-    /// otherwise mean any file, once it is known not to lead to those mounts.
+    /// Whether the whole folder shows an entry, except for the files that mounts hide. The first other file that it
+    /// lacks decides between waiting and failing.
     fn shows_beside_mounts(&self, index: Index) -> Result<Shown, Fatal> {
         let unplaced = self.inbound.unplaced.all().take_while(|(since, _)| *since <= index);
         let outdated = self.inbound.outdated.all().take_while(|(since, _)| *since <= index);
@@ -218,7 +248,7 @@ impl Engine {
             || self.explain_outdated(id)?.is_some_and(|why| why.awaits_decision()))
     }
 
-    /// Why the change of this disk waits that keeps the log's version of a file out.
+    /// For an outdated file: why the change of this disk that is in its way is not decided yet.
     fn explain_outdated(&self, id: FileId) -> Result<Option<Explanation>, Fatal> {
         if self.inbound.outdated.since_of(id).is_none() {
             return Ok(None);
@@ -229,8 +259,11 @@ impl Engine {
     /// Why the folder lacks the log's version of a file, with its path and this node.
     fn lacking_words(&self, id: FileId) -> Result<Option<String>, Fatal> {
         let is_refused = self.inbound.stuck.blocked().contains(&id);
-        let why =
-            self.explain_outdated(id)?.filter(|_| !is_refused).or_else(|| self.explain_file(id));
+        let why = match self.explain_outdated(id)? {
+            Some(why) if !is_refused => Some(why),
+            // If placing is blocked too, that is what a person has to hear of.
+            _ => self.explain_file(id),
+        };
         why.map(|why| self.file_words(id, &why)).transpose()
     }
 
@@ -248,7 +281,7 @@ impl Engine {
         ))
     }
 
-    /// The obstacle to a file, or to everything, and its path and node.
+    /// The message for a wait that needs a person, with the path and the node.
     pub(super) fn blocked_words(&self, impediment: &Impediment) -> Result<String, Fatal> {
         let words = match impediment {
             Impediment::Halt => None,
@@ -274,6 +307,8 @@ impl Engine {
         }
         let own = || goal.files.iter().copied();
         let outdated = self.inbound.outdated.all().take_while(|(since, _)| *since <= index);
+        // The most telling file comes first: one of the wait's own that has a reason to be stuck, then its others, then
+        // any.
         let files = (own().filter(|id| self.inbound.stuck.get(*id).is_some()).chain(own()))
             .chain(self.pending_files(index).map(|(id, _)| id))
             .chain(outdated.map(|(_, id)| id));

@@ -1,4 +1,6 @@
-//! The status of this node: figures, alarms and the changes that wait.
+//! The store's part of `pickbox status`: figures, alarms and the changes that wait.
+//!
+//! Any user of the host may read the alarms, so they name no files. The paths go into the `waiting` lines.
 
 use pickbox_raft_core::members::Members;
 use pickbox_types::alarm::Alarm;
@@ -26,16 +28,20 @@ const NAMED_MAX: usize = 8;
 const TRANSFERS_MAX: usize = 64;
 
 impl Engine {
-    /// Changes of this folder, and writes of clients, that are not in the log yet.
+    /// Changes of this folder, and writes of clients, that are not in the log yet. Zero must mean that the log has
+    /// everything but what awaits a person.
     fn undecided(&self) -> usize {
         let flights = self.outbound.in_flight.iter().flat_map(|in_flight| &in_flight.flights);
         self.pending.active_count()
+            // Rows of holds that a person has decided, until the decision is carried out.
             + self.decided_count()
             + self.cuts.pending_count()
             + self.other_outgoing().count()
+            // Rows that are in flight are counted above.
             + flights.filter(|flight| matches!(flight, Flight::Api(_) | Flight::Forgotten)).count()
             + self.outbound.api_writes.len()
             + self.inbound.rowless_count()
+            // Before the first scan, or while the content of an ignore file is missing, there may be unknown changes.
             + usize::from(!self.has_scanned())
             + usize::from(self.misses_rules())
     }
@@ -61,17 +67,14 @@ impl Engine {
         alarms.extend(self.history_alarms(&history_status));
         self.report_files(&mut alarms, &mut waiting)?;
         let unreleased = self.unreleased()?;
-        alarms.extend((!unreleased.is_empty()).then(|| self.unreleased_alarm()));
-        alarms.extend(self.undecodable_alarm());
-        alarms.extend(self.set_aside_alarm());
-        alarms.extend(self.overridden_rule_alarm());
-        alarms.extend(self.unreplicated_alarm()?);
-        alarms.extend((!self.mounts.hiding().is_empty()).then(|| covered::alarm(&self.name)));
-        // There can be many holds, and a report to another node is cut at its end.
-        alarms.extend(holds.iter().map(hold_alarm));
+        if !unreleased.is_empty() {
+            alarms.push(self.unreleased_alarm());
+        }
+        self.add_last_alarms(&mut alarms, &holds)?;
         let counts = self.index.counts();
         let history = self.disk.history.held();
         let notices = self.notices()?;
+        // Counted among the unplaced and blocked files, so that a halted node never looks up to date.
         let trouble = self.troubles().len();
         let wide = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
         Ok(StoreStatus {
@@ -120,6 +123,24 @@ impl Engine {
             services,
             mirror_contacts: self.clients.mirrors.contacts(self.clock.now_ms),
         })
+    }
+
+    /// Adds the alarms about ignore files, services, mounts and holds.
+    fn add_last_alarms(
+        &mut self,
+        alarms: &mut Vec<Alarm>,
+        holds: &[HoldLine],
+    ) -> Result<(), Fatal> {
+        alarms.extend(self.undecodable_alarm());
+        alarms.extend(self.set_aside_alarm());
+        alarms.extend(self.overridden_rule_alarm());
+        alarms.extend(self.unreplicated_alarm()?);
+        if !self.mounts.hiding().is_empty() {
+            alarms.push(covered::alarm(&self.name));
+        }
+        // Holds come last: there can be many, and a report to another node is cut short at its end.
+        alarms.extend(holds.iter().map(hold_alarm));
+        Ok(())
     }
 
     fn writer_statuses(&self) -> Vec<WriterStatus> {
@@ -209,6 +230,8 @@ impl Engine {
         Ok(())
     }
 
+    /// The files that cause the most traffic. Reports advise ignoring such a file, but must not do so for a database or
+    /// a file of a service, whose data would then not be replicated.
     fn busiest_paths(&mut self) -> Result<Vec<BusyFile>, Fatal> {
         let mut all = Vec::new();
         for (path, bytes) in self.outbound.traffic.busiest.top(self.clock.now_ms) {
@@ -216,7 +239,7 @@ impl Engine {
                 .index
                 .rules()
                 .writers()
-                .any(|(it, writer)| writer.lock.is_some() && path.is_within(&it));
+                .any(|(directory, writer)| writer.lock.is_some() && path.is_within(&directory));
             let may_be_database = is_of_service || self.is_database(self.resolve_local(&path)?)?;
             all.push(BusyFile { path, bytes, may_be_database });
         }
@@ -232,8 +255,10 @@ impl Engine {
         Alarm::new(ProblemKind::StillIgnored, text)
     }
 
-    /// Until a node has applied its own admission, it knows nothing of the hooks and services of the host that it replaces.
+    /// The alarm of a node that has not applied its own admission yet. It knows nothing of the hooks and services of
+    /// the host that it replaces, so it would wrongly seem to lack nothing.
     fn joining_alarm(&self) -> Option<String> {
+        // A founder needs no admission. For others, the entry that gave out their id has raised `next_id` above it.
         let is_admitted =
             self.is_live() || self.me == Members::FOUNDER || self.index.members().next_id > self.me;
         (!is_admitted).then(|| {
@@ -263,7 +288,8 @@ impl Engine {
         let halts = gates.halts().filter(|halt| halt.counts_as_blocked());
         let mut lines: Vec<_> = halts.map(|halt| self.halt_line(halt)).collect();
         if !gates.halts().any(|halt| halt == Halt::Outvoted) {
-            // A digest that differs from a minority's stops nothing here.
+            // A digest that differs from a minority's stops nothing here, so no halt names it. If the node is outvoted,
+            // the halt has the same line.
             lines.extend(self.digest_trouble());
         }
         lines
@@ -276,8 +302,9 @@ impl Engine {
         lines.extend(hiding.iter().take(limit).map(|point| format!("{point}: {}", covered::CAUSE)));
         lines.extend(self.beyond_repair().take(limit));
         let is_alarm = |why: &Explanation| why.health == HealthRule::Alarm;
+        // Alarms are searched for much further than other work, so that a long queue does not hide them.
         let alarms = self.items_outside_holds(CHECKED_MAX).filter(|(_, why)| is_alarm(why));
-        // Holds have their own lines, and paths that are left out follow.
+        // Holds have their own lines, and refused paths are among those that are left out, which follow.
         let others = self.items_outside_holds(limit).filter(|(_, why)| {
             !is_alarm(why)
                 && !matches!(
@@ -291,6 +318,7 @@ impl Engine {
         for (item, why) in items.into_iter().take(limit) {
             lines.push(self.pending_line(item, &why)?);
         }
+        // Mounts that hide files were named above.
         let left =
             self.sightings.left_out.iter().filter(|(path, _)| !hiding.contains(path)).take(limit);
         lines.extend(left.map(|(path, why)| format!("{path}: not replicated: {why}")));

@@ -1,4 +1,4 @@
-//! The work of this folder that only time brings forward.
+//! The timer work for clients: timeouts, expiries and repetitions, which no event would bring about.
 
 use crate::engine::clients::Clients;
 use crate::engine::fatal::Fatal;
@@ -23,6 +23,7 @@ impl Engine {
 
     /// The time when the next tick is needed.
     pub(in crate::engine) fn clients_deadline(&self) -> Option<u64> {
+        // Every field is named, so that a new one cannot be added without a thought for its deadline.
         let Clients {
             reads,
             barriers,
@@ -35,6 +36,8 @@ impl Engine {
             roster_report: _,
             lock_clocks,
         } = &self.clients;
+        // These keep no deadline of their own, so the engine ticks regularly while any exists. An idle engine does not
+        // tick at all.
         let waits = content_reads.is_active()
             || reads.len() > 0
             || barriers.is_active()

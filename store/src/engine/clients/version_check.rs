@@ -1,7 +1,8 @@
-//! Proves that a file has a content, and then recognises its pieces in any file.
+//! Proves that a file has a content, and then recognises the pieces of that content in any file.
 //!
-//! A SHA-256 says nothing until the last byte, and a client cannot take back the pieces that it has passed on. So a file
-//! is read once for its hash, which leaves a checksum of each piece.
+//! A SHA-256 says nothing until the last byte, and a client cannot take back the pieces that it has passed on. So a
+//! file is first read once for its hash, which leaves a fast checksum of each piece. Each piece is compared with its
+//! checksum when it is sent, because a program may have changed the file since.
 
 use pickbox_fs::File;
 use pickbox_types::hasher::ContentCheck;
@@ -26,7 +27,9 @@ pub(super) enum Checked {
 /// What is known of the pieces of one content.
 #[derive(Debug, Default)]
 pub(super) struct VersionCheck {
+    /// The checksum of each piece that was hashed so far.
     sums: Vec<u64>,
+    /// The hash of the whole content, while the proof is under way.
     check: Option<ContentCheck>,
     hashed_bytes: u64,
     is_proven: bool,
@@ -41,16 +44,18 @@ impl VersionCheck {
     /// Reads a range, after one more step of the proof if that is not complete.
     pub(super) fn read(&mut self, file: &File, range: ContentRange) -> Checked {
         if !self.is_proven && self.step(file, range).is_none() {
+            // The checksums are of wrong bytes, so the proof begins again with the next file.
             *self = Self::default();
             return Checked::Wrong;
         }
         if !self.is_proven {
             return Checked::NotYet;
         }
+        // After the proof, a mismatch is the fault of this file only. The checksums stay, and serve for the next one.
         self.read_proven(file, range).map_or(Checked::Wrong, Checked::Right)
     }
 
-    /// `None` if the file turns out not to have the content.
+    /// Hashes the next few pieces. `None` if the file turns out not to have the content.
     fn step(&mut self, file: &File, range: ContentRange) -> Option<()> {
         let check = self.check.get_or_insert_with(|| ContentCheck::new(range.content));
         for _ in 0..STEP_PIECES {
@@ -66,7 +71,8 @@ impl VersionCheck {
         Some(())
     }
 
-    /// A range may begin anywhere, and so lie in two pieces.
+    /// Reads a range and compares it with the checksums. Those cover whole pieces, and a range may begin anywhere, so
+    /// up to two pieces are read.
     fn read_proven(&self, file: &File, range: ContentRange) -> Option<Vec<u8>> {
         let piece = |number: u64| {
             let bytes = ContentRange { offset: number * CAT_PIECE_BYTES, ..range }.read(file)?;

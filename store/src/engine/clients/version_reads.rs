@@ -1,8 +1,9 @@
-//! The one way to read a version, for clients, mirrors and drafts.
+//! The one way to read the bytes of a version, for clients, mirrors and drafts (files that clients prepare for a
+//! transaction).
 //!
-//! No file is trusted for its name or its row: bytes count once they are [proven](super::version_check). The sources are
-//! tried in turn: the folder, staging, the history, and then the other nodes. One that fails is handed to the scrubber,
-//! which repairs it.
+//! No file is trusted for its name or its row, since a program or the disk may have changed it: bytes count once they
+//! are [proven](super::version_check). The sources are tried in turn: the folder, staging, the history, bytes that came
+//! in log entries, and then the other nodes. A file that fails is handed over for a check, which leads to its repair.
 
 use std::sync::Arc;
 
@@ -39,11 +40,13 @@ impl Engine {
     /// Reads a piece of a content, or does the next step towards that.
     pub(super) fn read_version(&mut self, range: ContentRange) -> Result<VersionRead, Fatal> {
         let refused = |why: &str| Ok(VersionRead::Refused(Answer::Unavailable(why.to_owned())));
+        // `pickbox forget` must take effect at once, even while a copy still exists or is open.
         if let Some(gone) = self.refuse_forgotten(range.content)? {
             return Ok(VersionRead::Refused(gone));
         }
         let mut version = self.clients.content_reads.take(range, self.clock.now_ms);
         let read = match self.read_here(&mut version, range)? {
+            // The content is one piece and no file is open for it, so nothing is worth keeping for a next request.
             Checked::Right(data) if range.size <= CAT_PIECE_BYTES && version.source.is_none() => {
                 return Ok(VersionRead::Piece(data));
             }
@@ -52,12 +55,14 @@ impl Engine {
                 VersionRead::Piece(data)
             }
             Checked::NotYet => VersionRead::Later,
+            // From here on, no source on this node has the bytes.
             Checked::Wrong if self.waits_for_space() => {
                 return refused(
                     "this host lacks the content, and cannot fetch it because its disk is full: ask another \
                      host with --addr",
                 );
             }
+            // Otherwise a content that always fails its check would be fetched without end.
             Checked::Wrong if version.fetches >= FETCHES_MAX => {
                 return refused("the content does not match its checksum");
             }
@@ -70,7 +75,8 @@ impl Engine {
         Ok(read)
     }
 
-    /// Whether another attempt gets further, without an event.
+    /// Whether another attempt gets further, without an event. It does not while the content is being fetched and no
+    /// file is open to be checked.
     pub(super) fn can_read(&self, range: ContentRange) -> bool {
         !self.contents.transfers.fetching.contains(&range.content)
             || self.clients.content_reads.file_of(range).is_some()
@@ -93,7 +99,7 @@ impl Engine {
         })
     }
 
-    /// Tries the sources on this node.
+    /// Tries the sources on this node. `Wrong` means that none of them has the bytes.
     fn read_here(
         &mut self,
         version: &mut OpenVersion,
@@ -114,7 +120,7 @@ impl Engine {
                     version.rejected.push(source.stat);
                     self.doubt(&source, range.content)?;
                 }
-                // While it is open, a user's file counts as being in use.
+                // A file of the folder is closed between two pieces: while it is open, it counts as being in use.
                 (read @ Checked::Right(_), Origin::Folder(_)) => return Ok(read),
                 (read, _) => {
                     version.source = Some(source);
@@ -134,13 +140,14 @@ impl Engine {
         Ok(self.disk.history.read_packed(range.content).and_then(|bytes| range.of(&bytes)))
     }
 
-    /// The next file that should have a content.
+    /// The next file that should have a content, other than the `rejected` ones, which have failed their check.
     pub(super) fn version_file(
         &self,
         range: ContentRange,
         rejected: &[Stat],
     ) -> Result<Option<VersionFile>, Fatal> {
-        let is_new = |it: &VersionFile| !rejected.iter().any(|bad| bad.same_content_hint(&it.stat));
+        let is_new =
+            |file: &VersionFile| !rejected.iter().any(|bad| bad.same_content_hint(&file.stat));
         for id in self.index.holders_of_content(range.content, HOLDERS_MAX)? {
             if let Some(live) = self.live_file(id, range)?.filter(is_new) {
                 return Ok(Some(live));
@@ -167,18 +174,23 @@ impl Engine {
         let (Some(seen), Some(path)) = (row.seen, self.path_of_row(local)?) else {
             return Ok(None);
         };
-        // The version of a database includes the commits in its log. A patched file moves on before it is read.
-        if self.scrubs.distrusts(local)
-            || self.disk.history.patches().has(range.content)
-            || is_database_with_wal(&self.disk.folder, &path, &seen.stat)
-        {
+        // The file is corrupt, or is suspected to be.
+        if self.scrubs.distrusts(local) {
+            return Ok(None);
+        }
+        // A service's file that travels as patches is changed in place, so it would have moved on before it is read.
+        if self.disk.history.patches().has(range.content) {
+            return Ok(None);
+        }
+        // The version of an SQLite database includes the commits in its write-ahead log, which the file itself lacks.
+        if is_database_with_wal(&self.disk.folder, &path, &seen.stat) {
             return Ok(None);
         }
         let live = LiveFile::open(&self.disk.folder, &path, seen.stat).ok();
         Ok(live.and_then(|live| VersionFile::new(Origin::Folder(id), live.file().clone())))
     }
 
-    /// Has a file checked that did not give its content.
+    /// Asks for a check of a file that did not have its content, so that it is repaired if it is corrupt.
     fn doubt(&mut self, source: &VersionFile, content: ContentId) -> Result<(), Fatal> {
         match source.origin {
             Origin::Folder(id) => {
@@ -187,15 +199,19 @@ impl Engine {
             Origin::History => {
                 self.out.push_back(Outgoing::Content(ContentCommand::Verify(content)));
             }
-            // It is released once the fetch has reported it.
+            // The fetch that follows finds this file and reports it as arrived. It is released then, so that the next
+            // fetch gets a new one.
             Origin::Staging => {}
         }
         Ok(())
     }
 
-    /// The worker reports each failure of a fetch only once, so one that has failed starts anew.
-    fn fetch_for_client(&mut self, ContentRange { content, size, .. }: ContentRange) {
+    /// Asks the content worker to fetch a content from the other nodes.
+    fn fetch_for_client(&mut self, range: ContentRange) {
+        let ContentRange { content, size, .. } = range;
         let transfers = &mut self.contents.transfers;
+        // The worker reports the failure of a fetch only once. A reader that joined a failed fetch would never hear of
+        // it, so that fetch is ended and begun again.
         if transfers.has_failed(content) && transfers.fetching.remove(&content) {
             transfers.fetch_over(content);
             self.out.push_back(Outgoing::Content(ContentCommand::Release(content)));
@@ -203,10 +219,12 @@ impl Engine {
         self.fetch_from(content, size, Vec::new());
     }
 
-    /// A content has arrived in staging. It stays open for its readers, without its name.
+    /// Serves the readers of a content that has arrived in staging. The file is opened for them and then released, so
+    /// its space is free once they are done.
     pub(in crate::engine) fn read_content_came(&mut self, content: ContentId) -> Result<(), Fatal> {
         let ranges = self.clients.content_reads.ranges().chain(self.clients.drafts.ranges());
         let mut ranges: Vec<_> = ranges.filter(|range| range.content == content).collect();
+        // Clients may name different sizes for one content, and each size is checked on its own.
         ranges.sort_by_key(|range| range.size);
         ranges.dedup_by_key(|range| range.size);
         for &range in &ranges {
@@ -215,6 +233,7 @@ impl Engine {
             version.fetches = version.fetches.saturating_add(1);
             self.clients.content_reads.keep(version);
         }
+        // If no reader waits, the content was fetched for something else, which still needs it in staging.
         if !ranges.is_empty() {
             self.release_fetched(content);
         }
@@ -229,7 +248,7 @@ impl Engine {
         }
     }
 
-    /// A content could not be fetched: refuses the readers that wait for it.
+    /// Refuses the readers and drafts that wait for a content that could not be fetched.
     pub(in crate::engine) fn fail_content_reads(
         &mut self,
         content: ContentId,
@@ -243,7 +262,9 @@ impl Engine {
             FetchFailure::Busy => "too many files are being fetched; try again later",
         };
         let reads = &self.clients.content_reads;
-        let lacks = |it: ContentRange| it.content == content && reads.file_of(it).is_none();
+        // A reader that has a file open does not depend on this fetch.
+        let lacks =
+            |range: ContentRange| range.content == content && reads.file_of(range).is_none();
         if !reads.ranges().chain(self.clients.drafts.ranges()).any(lacks) {
             return;
         }

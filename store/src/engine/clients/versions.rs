@@ -1,4 +1,8 @@
-//! Lists the versions of a path, and finds the one that an entry made.
+//! Lists the versions of a path, and finds the one that an entry of the log made.
+//!
+//! There are three sources. A *record* has the current version of a file. The *history* has a row for each version that
+//! was *displaced* (replaced or deleted), under the path at which it ended. The *exact past* knows the whole tree after
+//! each entry, but reaches back only so far.
 
 use pickbox_raft_core::ids::{Index, NodeId};
 use pickbox_types::content_id::ContentId;
@@ -35,7 +39,7 @@ impl Engine {
         let members = self.index.members();
         let is_known =
             members.members.iter().any(|member| member.id == node) || sessions.get(node).is_some();
-        // `node6` might be the name of another one.
+        // A made-up name such as `node6` might be the real name of another node.
         if is_known { sessions.name_of(node, members) } else { format!("number {node}") }
     }
 
@@ -64,6 +68,7 @@ impl Engine {
     /// The line of a displaced version.
     fn past(&self, row: HistoryRow) -> Result<VersionLine, Fatal> {
         let (content, size) = content_of(&row.body);
+        // Empty files, directories and symlinks need no stored bytes.
         let is_here = match content {
             Some(content) => size == 0 || self.has_bytes(content)?,
             None => true,
@@ -127,8 +132,10 @@ impl Engine {
             rows.extend(self.index.newest_history(&HistoryFilter::File(id), VERSIONS_MAX)?);
         }
         rows.sort_by_key(|row| std::cmp::Reverse(row.key));
+        // A version of the current file at this very path was found by both searches.
         rows.dedup_by_key(|row| row.key);
         for row in rows {
+            // One line beyond the limit shows that there are older ones.
             if lines.len() > VERSIONS_MAX {
                 break;
             }
@@ -143,7 +150,8 @@ impl Engine {
         self.with_times(lines)
     }
 
-    /// Adds when the versions were made. The history has the time of each entry that displaced a version.
+    /// Adds when the versions were made. Only rows of the history have times, so the time is known only if the same
+    /// entry displaced some version.
     fn with_times(&self, mut lines: Vec<VersionLine>) -> Result<Vec<VersionLine>, Fatal> {
         for line in lines.iter_mut().filter(|line| line.wall_ms.is_none()) {
             let end = HistoryKey { index: line.index, ordinal: u32::MAX };
@@ -159,6 +167,7 @@ impl Engine {
         path: &RelPath,
         index: Index,
     ) -> Result<Option<Body>, Fatal> {
+        // The history only approximates renames, so it is asked only if the exact past has no answer.
         Ok(match self.exact_entry(path, index)? {
             Some(exact) => Some(exact.state.body),
             None => self.version_at(path, index)?.map(|version| version.body),
@@ -168,6 +177,7 @@ impl Engine {
     /// The version of a path after entry `index`. If that entry made one there, it is this version, even if
     /// the same entry displaced it.
     fn version_at(&self, path: &RelPath, index: Index) -> Result<Option<FileVersion>, Fatal> {
+        // The candidates are the versions that ended at `index` or later: at this path, or of the file that has it now.
         let before = Index::new(index.get().saturating_sub(1));
         let after = Some(HistoryKey { index: before, ordinal: u32::MAX });
         let ended_since = |of| self.index.history(&of, after, ROWS_AT_MAX);
@@ -178,19 +188,23 @@ impl Engine {
             current = self.index.record(id)?;
         }
         let made = current.as_ref().map(Record::made);
-        // An entry may make and displace several versions of a path; the last one counts.
-        let by_it = rows.iter().filter(|row| row.made == index && made != Some(index));
-        if let Some(row) = by_it.max_by_key(|row| row.key) {
+        // An entry may make and displace several versions of a path; the last one counts. That is the current one, if
+        // this entry made it.
+        let made_by_entry = rows.iter().filter(|row| row.made == index && made != Some(index));
+        if let Some(row) = made_by_entry.max_by_key(|row| row.key) {
             return Ok(Some(FileVersion::of_row(row.clone())));
         }
-        // The rows above have the paths at which versions ended, which need not be those at `index`.
+        // The rows above have the paths at which versions ended, which need not be those at `index`. So the exact past
+        // is preferred to them.
         if made != Some(index)
             && let Some(exact) = self.exact_entry(path, index)?
         {
             let FileState { body, attributes, made, .. } = exact.state;
             return Ok(Some(FileVersion { body, attributes, made }));
         }
-        if let Some(record) = current.filter(|_| made.is_some_and(|made| made <= index)) {
+        if let Some(record) = current
+            && made.is_some_and(|made| made <= index)
+        {
             return Ok(Some(FileVersion::of_record(record)));
         }
         Ok(rows.into_iter().find(|row| row.was_current_at(index)).map(FileVersion::of_row))
@@ -202,7 +216,8 @@ impl Engine {
         Ok(if is_exact { self.index.entry_at(path, index)? } else { None })
     }
 
-    /// The version of a path that entry `index` made, or brought to that path.
+    /// The version of a path that entry `index` made, or brought to that path. A version that merely existed then does
+    /// not count: the client has named a wrong number, and gets the right ones instead of other bytes.
     pub(in crate::engine) fn version_named(
         &self,
         path: &RelPath,
@@ -214,6 +229,7 @@ impl Engine {
             return Ok(Ok(version));
         }
         let mut there: Vec<_> = self.versions(path)?;
+        // A deletion is no version that could be read or restored.
         there.retain(|line| line.made != ChangeKind::Delete);
         let there = there.iter().map(|line| line.index).take(NoVersion::NAMED_MAX).collect();
         Ok(Err(NoVersion { path: path.clone(), index, there }))
@@ -232,7 +248,8 @@ impl Engine {
         }))
     }
 
-    /// A page of the versions that were displaced at or below a path.
+    /// A page of the versions that were displaced at or below a path, newest first. The search is bounded, so a page
+    /// may be empty and still have a next one.
     pub(in crate::engine) fn displaced_below(
         &self,
         below: &RelPath,
@@ -240,7 +257,7 @@ impl Engine {
     ) -> Result<FileAnswer, Fatal> {
         let rows = self.index.history_before(before, ROWS_LOOKED_MAX)?;
         let is_all = rows.len() < ROWS_LOOKED_MAX;
-        let mut next = rows.last().map(|row| row.key).filter(|_| !is_all);
+        let mut next = if is_all { None } else { rows.last().map(|row| row.key) };
         let mut back_to_ms = rows.last().map(|row| row.wall_ms);
         let mut versions = Vec::new();
         let mut bytes = 0;
@@ -251,6 +268,7 @@ impl Engine {
             bytes += row.path.as_bytes().len() + target;
             versions.push(self.past_version(row)?);
             if versions.len() >= PAGE_MAX || bytes >= PAGE_BYTES_MAX {
+                // The page is full before the searched rows are used up, so the next one continues from here.
                 next = Some(key);
                 back_to_ms = Some(wall_ms);
                 break;

@@ -1,11 +1,11 @@
-//! A wait: everything up to an entry stands in the folder, here or on all members (trap T28).
+//! Answers `wait`, which promises that the folder shows all entries up to an index, here or on all members.
 //!
-//! This node knows its own folder ([`super::shown`]) and asks the others ([`crate::engine::cluster::peer_requests`]). A node
-//! that cannot confirm yet remembers the question and answers once more when it can, so no node polls in a
-//! loop. The question is repeated now and then to learn whether the node still lives. A wait that cannot
-//! succeed by itself is answered at once: when a person has to help, or a node cannot be reached.
+//! This node knows its own folder ([`super::shown`]) and asks the others. A node that cannot confirm yet remembers the
+//! question, *owes* its answer, and sends it as soon as it can, so no node polls in a loop. The question is repeated
+//! now and then to learn whether the node still lives. A wait that cannot succeed by itself fails at once: when a
+//! person has to help, or a node cannot be reached.
 //!
-//! A wait for one path asks the same of fewer files ([`super::awaited_files`]).
+//! A wait for one path counts only the files that concern that path.
 
 use pickbox_raft_core::ids::{Index, NodeId};
 use pickbox_types::name::RelPath;
@@ -31,6 +31,7 @@ impl Engine {
             (request.reply)(Answer::Busy);
             return Ok(());
         }
+        // The client is about to use the files, so their owners must fit the host's accounts as they are now.
         self.refresh_accounts();
         let number = self.clients.barriers.waits.next_number();
         let until_ms = self.clock.now_ms.saturating_add(timeout_ms);
@@ -45,7 +46,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Whether a client or another node waits for entries to stand in this folder.
+    /// Whether a client or another node waits for this folder to show an entry.
     pub(in crate::engine) fn is_folder_awaited(&self) -> bool {
         self.clients.barriers.waits.len() > 0
     }
@@ -61,6 +62,7 @@ impl Engine {
             let Some(mut wait) = self.clients.barriers.waits.of_clients.remove(&number) else {
                 continue;
             };
+            // Once this folder has shown the entry, its part is done, and only the other nodes are waited for.
             let state = if wait.here { Shown::Yes } else { self.shows(&mut wait.goal, progress)? };
             wait.here = matches!(state, Shown::Yes);
             match state {
@@ -79,7 +81,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Another node asks whether everything up to `index` that concerns a path stands in this folder.
+    /// Answers another node that asks whether this folder shows all entries up to `index` below a path.
     pub(in crate::engine) fn placed_for(
         &mut self,
         from: NodeId,
@@ -87,14 +89,17 @@ impl Engine {
         index: Index,
         below: &RelPath,
     ) -> Result<PeerResponse, Fatal> {
+        // A client is about to use the files, so their owners and the times of their directories must be right.
         self.refresh_accounts();
         self.hurry_directory_times()?;
         let asked = WaitGoal::new(index, below.clone());
+        // A repeated question keeps the files that were found for it, which saves the search.
         let mut goal =
             self.clients.barriers.waits.take_repeated(from, number, &asked).unwrap_or(asked);
         let progress = self.folder_progress()?;
         let state = self.shows(&mut goal, progress)?;
         let response = self.placed_response(&state, &goal)?;
+        // The other two answers are final.
         if matches!(state, Shown::NotYet) {
             self.clients.barriers.waits.owe(from, number, goal, self.clock.now_ms);
         }
@@ -125,17 +130,19 @@ impl Engine {
         Ok(())
     }
 
-    /// Messages cannot be sent to a node.
+    /// Ends all waiting for a node to which messages cannot be sent, so that no client runs into its timeout.
     pub fn peer_unreachable(&mut self, peer: NodeId) {
         let name = self.member_name(peer);
         for number in self.clients.barriers.waits.numbers_for(peer) {
             self.clients.barriers.waits.end(number, Answer::Unreachable(name.clone()));
         }
+        // The pace of proposals does not wait for that node either.
         self.outbound.pace.heard(peer, None);
         self.clients.barriers.path_reports.skip_peer(peer);
         self.path_reports_pass();
         self.clients.barriers.decisions.give_up(|sent| sent.holder == peer);
         self.cluster.peer_statuses.skip_peer(peer);
+        // Ends the node's part in measuring how long an edit takes to spread.
         self.follow_until(Some(peer));
     }
 
@@ -148,9 +155,11 @@ impl Engine {
             let Some(wait) = self.clients.barriers.waits.of_clients.get_mut(&number) else {
                 continue;
             };
+            // A node that was removed from the cluster would never answer.
             wait.keep_members(&members);
             let question = wait.goal.question();
             let is_late = wait.is_late(now_ms);
+            // A living node answers each repetition, even if only with its reason to wait.
             if let Some(id) = wait.silent_peer(now_ms) {
                 let why = format!("{} does not answer", self.member_name(id));
                 self.clients.barriers.waits.end(number, Answer::Unreachable(why));

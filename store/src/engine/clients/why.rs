@@ -1,5 +1,8 @@
-//! What is known of a path: gathered here, requested from the other nodes, and put together when they have
-//! answered or a short time is over.
+//! Answers `pickbox why`: is this path replicated, and if not, why not?
+//!
+//! A report compares the log's version with the disk on every node, and lists all reasons for a difference. This node
+//! gathers its own facts and asks the others for theirs. The report is sent when they have answered or a short time is
+//! over.
 
 use std::collections::BTreeMap;
 
@@ -40,6 +43,7 @@ impl Engine {
         }
         let here = self.facts_of(path)?;
         let agreed = self.agreed_at(path)?;
+        // Rules may apply to directories only. What is on this disk decides, and else what the log has.
         let kind = match (&here.disk, &agreed) {
             (Disk::AsAgreed(file) | Disk::Other(file), _) => Some(file.kind),
             (_, agreed) => agreed.as_ref().map(|agreed| agreed.thing.kind),
@@ -74,10 +78,11 @@ impl Engine {
         self.clients.barriers.path_reports.answer_complete(self.clock.now_ms);
     }
 
-    /// The writer that sends a path in cuts.
+    /// The writer of the service that a path is in, if that host sends the service's directory in cuts and not file by
+    /// file.
     fn cut_by(&self, path: &RelPath) -> Option<String> {
         let services = self.index.services().all();
-        let turn = services.iter().find(|it| path.is_within(&it.directory))?.unsent()?;
+        let turn = services.iter().find(|service| path.is_within(&service.directory))?.unsent()?;
         (turn.cuts == CutMode::On).then(|| turn.node.clone())
     }
 
@@ -89,7 +94,8 @@ impl Engine {
     fn agreed_at(&self, path: &RelPath) -> Result<Option<Agreed>, Fatal> {
         let Some((id, record)) = self.record_at(path)? else { return Ok(None) };
         let made = record.made();
-        // This version displaced the former one, so the history has its time.
+        // A record has no time of its commit. But if its version displaced a former one, the history has the time of
+        // that entry.
         let former = self.index.newest_history(&HistoryFilter::File(id), 1)?;
         let wall_ms = former.first().filter(|row| row.key.index == made).map(|row| row.wall_ms);
         let version = record.version.counters();
@@ -103,8 +109,10 @@ impl Engine {
         }))
     }
 
+    /// The deletion that ended the last version at a path, if the log has nothing there now.
     fn deleted_at(&mut self, path: &RelPath) -> Result<Option<Deleted>, Fatal> {
-        // The history shows a file that left the tree as deleted, by whichever node proposed that first.
+        // A file that becomes ignored leaves the log's tree but stays on the disks. The history shows that as a
+        // deletion by whichever node proposed it first, which would mislead here.
         let is_ignored =
             self.disk.folder.look(path).may_exist() && self.ignored_here(path, true)?.is_some();
         if is_ignored || self.index.resolve(path)?.is_some() {
@@ -131,18 +139,10 @@ impl Engine {
             reasons.push(Reason::SideFile);
         }
         let is_directory = stat.is_surely(|stat| stat.kind == folder::Kind::Directory);
-        let rule = self.ignored_here(path, is_directory)?;
-        if rule == Some(RuleRef::of_work_files()) {
-            reasons.push(Reason::Refused(WORK_FILE.to_owned()));
-        } else if let Some(rule) = rule {
-            let file =
-                if rule.file.is_root() { IGNORE_FILE.to_owned() } else { rule.file.to_string() };
-            let line = if rule.is_presumed() { 0 } else { rule.line.into() };
-            reasons.push(Reason::Ignored { file, line, pattern: rule.pattern });
-            reasons.extend(self.is_only_pinned(path, is_directory).then_some(Reason::StaysIgnored));
-        }
+        self.ignore_reasons(path, is_directory, &mut reasons)?;
         let is_file = stat.is_surely(|stat| stat.kind == folder::Kind::File);
-        // SQLite's files do not wait for their close.
+        // SQLite databases and their side files (journals) do not wait for their close, so being open explains nothing.
+        // The daemon is confined, so the client looks up which programs have the file open.
         if is_file && self.is_open(path) && !self.is_side_file(path) && !self.is_database(row)? {
             reasons.push(Reason::Open { by: Vec::new(), hidden: true });
         }
@@ -158,6 +158,7 @@ impl Engine {
                 reasons.push(work.reason.clone());
             }
         }
+        // A missing leader matters only to a path with a change to commit.
         if row.is_some_and(|id| self.pending.is_unsettled(id)) && !self.knows_leader() {
             reasons.push(Reason::NoLeader);
         }
@@ -165,6 +166,7 @@ impl Engine {
             Some(id) if self.has_changed(id, &stat)? => {
                 reasons.push(Reason::ChangedSince);
             }
+            // The file has no row, and nothing above explains that: the watcher has not reported it.
             None if stat.surely_exists() && !path.is_root() && reasons.is_empty() => {
                 reasons.push(Reason::NotSeen);
             }
@@ -193,6 +195,8 @@ impl Engine {
         })
     }
 
+    /// Whether the disk has the log's version at a path. The file is not read: its row must belong to that record, must
+    /// have seen that content, and the file must look unchanged since.
     fn matches_agreed(
         &self,
         row: Option<LocalId>,
@@ -203,14 +207,11 @@ impl Engine {
         if *id == FileId::ROOT {
             return Ok(true);
         }
-        let Some(row) = (match row {
-            Some(row) => self.row(row)?,
-            None => None,
-        }) else {
-            return Ok(false);
-        };
+        let Some(local) = row else { return Ok(false) };
+        let Some(row) = self.row(local)? else { return Ok(false) };
         let base = row.base.is_some_and(|base| base.id == *id);
         let seen = row.seen.is_some_and(|seen| {
+            // The size and time of a directory change with its entries, so only its inode counts.
             let same = seen.stat.same_inode(stat)
                 && (stat.kind == folder::Kind::Directory || seen.stat.same_content_hint(stat));
             same && seen.body.as_ref() == Some(&record.body)
@@ -218,11 +219,37 @@ impl Engine {
         Ok(base && seen)
     }
 
+    /// Names the rule by which this node ignores a path, if there is one.
+    fn ignore_reasons(
+        &mut self,
+        path: &RelPath,
+        is_directory: bool,
+        reasons: &mut Vec<Reason>,
+    ) -> Result<(), Fatal> {
+        let rule = self.ignored_here(path, is_directory)?;
+        // This rule is built in, so there is no file and line to name.
+        if rule == Some(RuleRef::of_work_files()) {
+            reasons.push(Reason::Refused(WORK_FILE.to_owned()));
+        } else if let Some(rule) = rule {
+            let file =
+                if rule.file.is_root() { IGNORE_FILE.to_owned() } else { rule.file.to_string() };
+            // A presumed rule stands for one that is not known, so it has no line.
+            let line = if rule.is_presumed() { 0 } else { rule.line.into() };
+            reasons.push(Reason::Ignored { file, line, pattern: rule.pattern });
+            // No rule matches any more, but the path stays ignored until a person releases it: it may be a secret.
+            if self.is_only_pinned(path, is_directory) {
+                reasons.push(Reason::StaysIgnored);
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the reasons that concern the whole node.
     fn general_reasons(&self, reasons: &mut Vec<Reason>) {
         if !self.has_scanned() {
             reasons.push(Reason::Starting);
         }
-        // Halts that end by themselves belong to the start.
+        // Only a halt that needs a person is named. Those that end by themselves belong to the start.
         if let Some(halt) =
             self.gates().check(Activity::Place).err().filter(|halt: &Halt| halt.action().is_some())
         {
@@ -257,6 +284,7 @@ impl Engine {
     /// Whether the disk has something else than the watcher last reported for a row.
     fn has_changed(&self, id: LocalId, stat: &Found) -> Result<bool, Fatal> {
         Ok(match (self.seen_stat(id)?, stat) {
+            // The size and time of a directory change with its entries, so only its inode counts.
             (Some(seen), Found::Present(stat)) if stat.kind == folder::Kind::Directory => {
                 !seen.same_inode(stat)
             }
@@ -271,10 +299,14 @@ impl Engine {
         let Some((parent, name)) = path.split() else { return false };
         let file = self.disk.folder.dir(&parent).and_then(|dir| dir.open_read(&name));
         let writers = file.ok().and_then(|file| file.writers());
-        writers
-            .map_or_else(|| self.sightings.open_for_writing.contains(path), |it| it == Lease::Busy)
+        match writers {
+            Some(lease) => lease == Lease::Busy,
+            // The kernel cannot be asked, so the watcher's last report has to do.
+            None => self.sightings.open_for_writing.contains(path),
+        }
     }
 
+    /// Adds the reasons that are in the record itself: an ACL that is too long, and conflicts.
     fn conflict_reasons(&self, record: &Record, reasons: &mut Vec<Reason>) -> Result<(), Fatal> {
         if record.attributes.xattrs.has_long_lists() {
             reasons.push(Reason::Refused(long_list_advice()));
@@ -316,6 +348,7 @@ fn stands(stat: &folder::Stat, dev: u64) -> FileOnDisk {
         folder::Kind::File => Kind::File,
         folder::Kind::Directory => Kind::Directory,
         folder::Kind::Symlink => Kind::Symlink,
+        // `dev` is the folder's device, so this entry is on another file system.
         folder::Kind::Special if stat.dev != dev => Kind::Mounted,
         folder::Kind::Special => Kind::Special,
     };

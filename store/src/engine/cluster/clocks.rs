@@ -1,5 +1,8 @@
 //! Compares the wall clocks of the members. They are part of the nodes' status, which is requested when a client looks
-//! or versions are about to be removed. A clock that is far off causes an alarm, and its node removes no versions.
+//! or versions are about to be removed.
+//!
+//! Clocks order no changes, but old versions are removed by their age. So a clock that is far off causes an alarm, and
+//! its node removes no versions: one that is a month ahead would remove them all.
 
 use pickbox_raft_core::ids::NodeId;
 use pickbox_types::alarm::Alarm;
@@ -18,7 +21,8 @@ const TRUSTED_MS: u64 = 24 * 60 * MINUTE_MS;
 /// A member, and the difference of its clock from this node's in milliseconds, if it is known.
 type Offset = (NodeId, Option<i64>);
 
-/// Whether most members have about the same time as this node. `others` are all members but this one.
+/// Whether most members have about the same time as this node. `others` are all members but this one. One whose clock
+/// is unknown does not count as agreeing.
 fn is_trusted(others: &[Offset]) -> bool {
     let agrees =
         |(_, apart): &&Offset| apart.is_some_and(|apart| apart.unsigned_abs() <= TRUSTED_MS);
@@ -26,7 +30,8 @@ fn is_trusted(others: &[Offset]) -> bool {
     agreeing * 2 > others.len() + 1
 }
 
-/// The members whose clocks differ from the majority of the known ones, with the differences.
+/// The members whose clocks differ from the majority of the known ones, with the differences. If no majority agrees,
+/// nobody can tell which clock is right, and all are returned.
 fn off(clocks: &[(NodeId, i64)]) -> Vec<(NodeId, i64)> {
     let is_near = |one: i64, other: i64| one.abs_diff(other) <= APART_MS;
     let with = |one: i64| clocks.iter().filter(|(_, other)| is_near(one, *other)).count();
@@ -66,7 +71,9 @@ impl Engine {
         let now = i64::try_from(self.wall_now_ms()).unwrap_or(i64::MAX);
         let apart = |other: &PeerReport| {
             let (age_ms, vitals) = other.vitals.as_ref()?;
+            // Zero means that the node did not report its clock.
             let then = Some(vitals.wall_ms).filter(|told| *told > 0)?;
+            // Its clock has gone on since the report.
             Some(i64::try_from(then.saturating_add(*age_ms)).ok()?.saturating_sub(now))
         };
         others.iter().map(|other| (other.id, apart(other))).collect()
@@ -84,6 +91,7 @@ impl Engine {
         clocks.extend(told.filter_map(|(id, apart)| Some((id, apart?))));
         let off = off(&clocks);
         let Some((_, first)) = off.first() else { return Vec::new() };
+        // No majority agrees, so no single host can be named.
         if off.len() == clocks.len() {
             let far = off.iter().map(|(_, one)| one.abs_diff(*first)).max().unwrap_or_default();
             let text = format!(

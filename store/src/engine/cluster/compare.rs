@@ -26,13 +26,13 @@ impl Engine {
         StateDigest { level: self.index.level(), position, digest }
     }
 
-    /// An entry was applied.
+    /// An entry was applied: remembers the digest if the entry is a milestone.
     pub(in crate::engine) fn note_digest(&mut self) {
         let state = self.state_digest();
         self.cluster.comparison.note(state);
     }
 
-    /// A whole state was taken over: what is known of the former one no longer counts.
+    /// Forgets all digests and the verdict, because the whole state was replaced by that of another node.
     pub(in crate::engine) fn forget_digests(&mut self) -> Result<(), Fatal> {
         self.cluster.comparison = Comparison::default();
         self.drop_meta(OUTVOTED_ROW)
@@ -45,8 +45,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Remembers that this node was outvoted, in the same commit as the wrong state. If that state is lost, the
-    /// log may lead from an earlier one, which was right, to another result.
+    /// Remembers that this node was outvoted. The note goes into the same commit as the wrong state, so that a crash
+    /// keeps both or neither: from an earlier state, which was right, the log may lead to the right result.
     fn outvoted_at(&mut self, position: LogPosition) -> Result<(), Fatal> {
         if self.cluster.comparison.is_outvoted() {
             return Ok(());
@@ -71,6 +71,7 @@ impl Engine {
         self.cluster.comparison.next_tell_ms = self.clock.now_ms + TELL_MS;
         let now = self.state_digest();
         self.cluster.comparison.told = now.position;
+        // Busy nodes are seldom at the same position, but all remember the milestones.
         if let Some(milestone) = self.cluster.comparison.last_milestone() {
             self.broadcast_digest(milestone)?;
         }
@@ -90,16 +91,18 @@ impl Engine {
         from: NodeId,
         state: StateDigest,
     ) -> Result<(), Fatal> {
+        // Only members count towards a majority.
         if !self.peers().contains(&from) {
             return Ok(());
         }
+        // The report also tells which entries of the log need not be kept for that member any more.
         self.peer_has_applied(from, state.position.index);
         if let Some(mine) = self.state_digest_at(state.position.index) {
             self.cluster.comparison.hear(from, state);
             return self.compare_at(mine);
         }
         if state.position.index > self.index.position().index {
-            // Compared when this node has applied that entry.
+            // Compared when this node has applied that entry. For an earlier position, it has no digest any more.
             self.cluster.comparison.hear(from, state);
         }
         Ok(())
@@ -135,7 +138,8 @@ impl Engine {
         }
     }
 
-    /// Sends this node's state to all after a difference, once for each position.
+    /// Sends this node's state to all after a difference. It does so once for each position, or two nodes that differ
+    /// would answer each other for ever.
     fn answer_difference(&mut self, mine: StateDigest) -> Result<(), Fatal> {
         if self.cluster.comparison.answered == mine.position {
             return Ok(());

@@ -1,4 +1,9 @@
 //! The digests of the members at equal positions of the log, and which of them are wrong.
+//!
+//! A *digest* sums up the agreed tree, so equal positions must give equal digests. Busy nodes are seldom at the same
+//! position, so each also remembers its digests at *milestones*, which are the same entries for all. A node is
+//! *outvoted*, and stops replicating, only if a majority of all members agrees on another state. With less, nobody can
+//! tell who is right, and stopping could halt the sound nodes.
 
 use std::collections::BTreeMap;
 
@@ -62,15 +67,17 @@ fn judge(
 /// All known digests.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Comparison {
-    /// Those of this node, at milestones.
+    /// The digests of this node at the last milestones.
     milestones: BTreeMap<Index, StateDigest>,
-    /// The newest one of each other member.
+    /// The last digest that each other member has reported.
     heard: BTreeMap<NodeId, StateDigest>,
     /// The last position that this node reported.
     pub(super) told: LogPosition,
+    /// The earliest time of the next report.
     pub(super) next_tell_ms: u64,
-    /// The last position at which a difference was answered.
+    /// The last position at which this node sent its digest to all because of a difference.
     pub(super) answered: LogPosition,
+    /// The members that differed when they were last compared.
     pub(super) differing: Vec<NodeId>,
     /// The position at which this node was outvoted.
     pub(super) outvoted: Option<LogPosition>,
@@ -118,6 +125,8 @@ impl Comparison {
             self.heard.iter().filter(|(_, state)| state.position.index == mine.position.index);
         let others: BTreeMap<_, _> = there.map(|(id, state)| (*id, state.state())).collect();
         let result = judge(mine.state(), &others, members);
+        // This result replaces the former one for the members that took part. If this node is the wrong one, it says
+        // nothing about them.
         if result != ComparisonResult::Outvoted {
             self.differing.retain(|id| !others.contains_key(id));
         }

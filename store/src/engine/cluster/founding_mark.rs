@@ -1,7 +1,9 @@
-//! An empty file in the state directory that says: this cluster is new, and has yet to reach the level in its name.
+//! An empty file in the state directory that says: this cluster is new, and has yet to reach the level in its name. A
+//! *level* is a version of the rules for applying the log. A new cluster goes to the newest by itself; any other only
+//! when an admin asks, because older releases cannot run afterwards.
 //!
-//! The log cannot tell. If the founder stops before the entry that raises the level, its log looks like that of a
-//! cluster of the first release, whose way back must stay open.
+//! The log cannot tell the two apart. If the founder stops before the entry that raises the level, its log looks like
+//! that of a cluster of the first release, whose way back must stay open.
 
 use pickbox_fs::FolderError;
 use pickbox_types::level::Level;
@@ -9,6 +11,7 @@ use pickbox_types::name::Name;
 
 use crate::engine::disk::state_dir::StateDir;
 
+/// The name of the mark. It has the level, so that a later release does not take a leftover mark for its own.
 fn name(newest: Level) -> Name {
     Name::made(format!("founding.{newest}"))
 }

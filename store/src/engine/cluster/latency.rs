@@ -19,14 +19,15 @@ impl Engine {
         self.metrics.latency.looked_at(self.clock.now_ms);
     }
 
-    /// A sighting was taken in; `before` is the last row that had to be proposed before it.
+    /// Begins to follow the edit that a sighting has just put into the outbox, if any. `before` is the last row that
+    /// was in the outbox before the sighting.
     pub(in crate::engine) fn follow_edit(&mut self, before: Option<LocalId>) {
         if let Some(row) = self.pending.queued().next_back().filter(|row| Some(*row) != before) {
             self.metrics.latency.follow(row, self.clock.now_ms);
         }
     }
 
-    /// These rows are in the log.
+    /// These rows are in the log. If the followed edit is among them, asks the other nodes whether they have placed it.
     pub(in crate::engine) fn follow_landed(&mut self, rows: &[LocalId]) -> Result<(), Fatal> {
         let index = self.index.position().index;
         let peers = self.peers();
@@ -38,6 +39,7 @@ impl Engine {
                     PeerRequest::Placed { index, below: RelPath::root() },
                 )?;
             }
+            // Without other nodes, the measurement ends here.
             self.follow_until(None);
         }
         Ok(())
@@ -46,12 +48,14 @@ impl Engine {
     /// Another node answered whether it has placed the edit.
     pub(in crate::engine) fn latency_response(&mut self, from: NodeId, response: &PeerResponse) {
         let asked = self.metrics.latency.landed_index();
+        // A late answer about an earlier edit does not count.
         if matches!(response, PeerResponse::Placed { index } if Some(*index) >= asked) {
             self.follow_until(Some(from));
         }
     }
 
-    /// Another node has placed the edit or cannot be reached.
+    /// Waits no longer for a node, because it has placed the edit or cannot be reached. The measurement ends when no
+    /// node is left; `None` only checks for that.
     pub(in crate::engine) fn follow_until(&mut self, peer: Option<NodeId>) {
         self.metrics.latency.placed_by(peer, self.clock.now_ms);
     }

@@ -1,4 +1,7 @@
-//! Measures the replication latency, one edit at a time.
+//! Measures the replication latency: the time from the detection of an edit until all other nodes have placed it.
+//!
+//! That takes a question to each node. So only one edit is *followed* at a time, and only while a client looks at the
+//! status; an idle or unobserved cluster pays nothing.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +31,9 @@ struct FollowedEdit {
 /// The measured latencies, and the edit that is followed.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct LatencyTracker {
+    /// No edit is followed before this time, because one was followed just now.
     from_ms: u64,
+    /// No edit is followed from this time on, unless a client looks again.
     until_ms: u64,
     followed: Option<FollowedEdit>,
     pub(in crate::engine) spread: ReplicationLatency,
@@ -40,7 +45,8 @@ impl LatencyTracker {
         self.until_ms = now_ms + LOOKED_MS;
     }
 
-    /// Follows an edit if no other one is followed, or was just now.
+    /// Follows an edit if a client has looked lately, no other edit is being followed, and the last one began long
+    /// enough ago.
     pub(super) fn follow(&mut self, row: LocalId, now_ms: u64) {
         if self.followed.is_none() && (self.from_ms..self.until_ms).contains(&now_ms) {
             self.from_ms = now_ms + FOLLOW_EVERY_MS;
@@ -79,7 +85,8 @@ impl LatencyTracker {
         }
     }
 
-    /// Ends a measurement that takes too long, so that the next edit can be followed.
+    /// Ends a measurement that takes too long, so that the next edit can be followed. It counts with the time so far,
+    /// so that slow edits show in the result.
     pub(super) fn end_late(&mut self, now_ms: u64) {
         let found_ms = self.followed.as_ref().map(|followed| followed.found_ms);
         if found_ms.is_some_and(|found_ms| now_ms >= found_ms + GIVE_UP_MS) {

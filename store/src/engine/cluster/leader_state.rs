@@ -1,4 +1,5 @@
-//! The leader of the log, as far as this node knows.
+//! The leader of the log as far as this node knows, and how long there has been none. Clients' writes are refused by
+//! that time, and silent nodes are excused by it after the cluster was down.
 
 use pickbox_raft_core::ids::NodeId;
 
@@ -9,9 +10,10 @@ pub(super) const UNKNOWN_AFTER_MS: u64 = 10_000;
 /// change of the leader takes less, so clients do not notice it.
 pub(in crate::engine) const REFUSED_AFTER_MS: u64 = 1_000;
 
-/// So long without a leader is an outage, and no election.
+/// So long without a leader means that the cluster was down, and did not just hold an election.
 const OUTAGE_MS: u64 = 5_000;
-/// The time that the other nodes get to reconnect after an outage.
+/// The time that the other nodes get to reconnect after the cluster was down. A majority elects a leader before the
+/// rest is back, and those must not be taken for dead at once.
 const RECONNECT_MS: u64 = 10_000;
 
 const _: () = assert!(REFUSED_AFTER_MS < UNKNOWN_AFTER_MS);
@@ -31,6 +33,7 @@ pub(in crate::engine) struct LeaderState {
 }
 
 impl LeaderState {
+    /// Notes the present leader, or that there is none.
     pub(super) fn set(&mut self, leader: Option<NodeId>, now_ms: u64) {
         if self.leader.is_some() && leader.is_none() {
             self.lost_ms = now_ms;

@@ -1,4 +1,7 @@
-//! What this node knows of the levels: the rules by which all nodes apply the log.
+//! Decides whether the *level* can be raised: the version of the rules by which all nodes apply the log.
+//!
+//! A member that does not know the new level would stop replicating, and there is no way back. So every member has to
+//! report that it knows it; a majority is not enough.
 
 use pickbox_raft_core::ids::{Index, NodeId};
 use pickbox_types::level::Level;
@@ -17,7 +20,8 @@ pub(in crate::engine) struct UnsupportedEntry {
 pub(in crate::engine) struct LevelUpgrade {
     /// The newest level that this program knows.
     pub(super) newest: Level,
-    /// Whether this version founded the cluster on this node, and its level is not settled.
+    /// Whether this release created the cluster on this node, and its level is not settled. Only then is the level
+    /// raised without an admin, since there is no former release to go back to.
     pub(super) is_founding: bool,
     pub(super) next_try_ms: u64,
 }
@@ -27,7 +31,7 @@ impl LevelUpgrade {
         Self { newest, is_founding, next_try_ms: 0 }
     }
 
-    /// Whether the level of a new cluster is not settled.
+    /// Whether ticks are needed, because the level of a new cluster is not settled.
     pub(super) fn waits_for_time(&self) -> bool {
         self.is_founding
     }
@@ -44,8 +48,8 @@ pub(super) enum UpgradeStep {
     Hindered(Vec<NodeId>),
 }
 
-/// Decides whether the level can be raised. `members` are all of the cluster, each with the newest level that it
-/// has just reported.
+/// Decides whether the level can be raised. `members` are all of the cluster, each with the newest level that it has
+/// just reported, or `None` if it did not answer.
 pub(super) fn upgrade_step(level: Level, members: &[(NodeId, Option<Level>)]) -> UpgradeStep {
     let which = |hinders: fn(Option<Level>, Level) -> bool| -> Vec<_> {
         let hindering = members.iter().filter(|(_, newest)| hinders(*newest, level));
@@ -53,6 +57,8 @@ pub(super) fn upgrade_step(level: Level, members: &[(NodeId, Option<Level>)]) ->
     };
     let is_any_newer =
         members.iter().any(|(_, newest)| newest.is_some_and(|newest| newest > level));
+    // If nobody knows a newer level, those who answered hinder nothing. A silent member might know one, so the level
+    // does not count as settled.
     let hindering = if is_any_newer {
         which(|newest, level| newest.is_none_or(|newest| newest <= level))
     } else {

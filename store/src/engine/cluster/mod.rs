@@ -1,8 +1,21 @@
 //! The work that the nodes of a cluster do together, besides replicating files.
 //!
-//! Nodes send each other small requests (`peer_requests.rs`, `peer_exchange.rs`). They compare their digests
-//! (`compare.rs`) and clocks (`clocks.rs`), distribute a pause (`pause.rs`), and agree on the version of the rules
-//! (`upgrade.rs`) and on the removal of old versions (`retention.rs`).
+//! | file | job |
+//! |---|---|
+//! | `peer_requests`, `peer_exchange`, `peer_codec` | the small requests that nodes send each other |
+//! | `peer_status`, `peer_status_cache` | collect the status of all nodes |
+//! | `compare`, `comparison` | check that all nodes get the same state from the log |
+//! | `clocks` | compares the wall clocks |
+//! | `pause`, `pause_order` | distribute and store an order to pause replication |
+//! | `quorum`, `leader_state` | answer clients while there is no leader |
+//! | `upgrade`, `level_upgrade` | raise the *level*, the version of the rules for applying the log |
+//! | `founding_mark` | remembers that a cluster is new, so that it raises its level by itself |
+//! | `unsupported` | stops at an entry that only a later release understands |
+//! | `rules` | changes of the folder's rules |
+//! | `retention`, `retention_schedule`, `row_thinning` | shorten the list of old versions |
+//! | `latency`, `latency_tracker` | measure how long an edit takes to reach all nodes |
+//! | `stalls`, `stall_detector` | report work that is overdue |
+//! | `tick` | timer work |
 
 mod clocks;
 mod compare;

@@ -1,9 +1,9 @@
-//! Pauses: during an incident, a restore or an upgrade of the host, nothing goes from the folder into the log or
-//! back.
+//! Pauses: during an incident, a restore or an upgrade of the host, nothing goes from the folder into the log or back.
 //!
-//! The folder stays usable, and the log goes on. An order to pause survives restarts, until a person resumes. The
-//! node that receives an order for all nodes repeats it to each member until that one answers, so members that are
-//! away get it later. Of two orders the later one counts. Members of version 0.1.0 do not understand it.
+//! The folder stays usable, and the log goes on. An *order* to pause survives restarts, until a person resumes. The
+//! node that receives an order for all nodes repeats it to each member until that one answers, so members that are away
+//! get it later. Of two orders the later one counts, so a repeated old one undoes nothing. Members of version 0.1.0 do
+//! not understand it.
 
 use std::collections::BTreeSet;
 
@@ -40,6 +40,7 @@ impl Engine {
                 continue;
             };
             if order.at_ms > self.cluster.pause.order.at_ms {
+                // Who has answered is not stored, so an order for all is sent to all again.
                 self.cluster.pause =
                     Pause { order, told: is_for_all.then(BTreeSet::new), next_ms: 0 };
             }
@@ -47,7 +48,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Stores an order durably.
+    /// Stores an order durably. `is_for_all` says that this node still has to distribute it.
     fn store_order(&self, order: &Order, is_for_all: bool) -> Result<(), Fatal> {
         let bytes = postcard::to_allocvec(&(order, is_for_all)).map_err(|_| Fatal::Encode)?;
         let root = self.disk.state.dir()?;
@@ -61,6 +62,7 @@ impl Engine {
             NewFile { bytes: &bytes, properties: Properties::OURS, xattrs: Xattrs::NONE },
         )?;
         root.sync_file_system()?;
+        // Only now, so that a crash always leaves an order.
         former.iter().try_for_each(|name| root.unlink(name))?;
         Ok(())
     }
@@ -85,7 +87,7 @@ impl Engine {
         Ok(Answer::PauseChanged(before))
     }
 
-    /// Puts an order into effect.
+    /// Puts an order into effect. `told` is `Some` if this node has to distribute it.
     fn take_order(&mut self, order: Order, told: Option<BTreeSet<NodeId>>) -> Result<(), Fatal> {
         match &order.why {
             Some(why) => {
@@ -98,7 +100,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Another node distributes an order.
+    /// Takes an order that another node distributes, unless this node has the same or a later one.
     pub(in crate::engine) fn ordered(&mut self, order: &Order) -> Result<(), Fatal> {
         if order.at_ms > self.cluster.pause.order.at_ms {
             let mut order = order.clone();
@@ -118,7 +120,8 @@ impl Engine {
         let silent: Vec<_> = self.peers().into_iter().filter(|peer| !told.contains(peer)).collect();
         self.cluster.pause.next_ms = self.clock.now_ms + TELL_MS;
         if silent.is_empty() && !self.cluster.pause.is_on() {
-            // All members go on, and later ones join without a pause.
+            // All members have resumed, and later ones join without a pause. An order to pause is kept up instead,
+            // since a member that joins has to get it too.
             self.store_order(&self.cluster.pause.order, false)?;
             self.cluster.pause.told = None;
         }

@@ -1,4 +1,5 @@
-//! The last order of a person to pause or resume, and the members that know it.
+//! The last order of a person to pause or resume replication, and the members that know it. The node that receives an
+//! order for all members repeats it until each has answered. Of two orders the later one counts.
 
 use std::collections::BTreeSet;
 
@@ -22,6 +23,7 @@ pub(in crate::engine) struct Pause {
     pub(super) order: Order,
     /// Members that know the order. `None` if it is for this node alone, or another node distributes it.
     pub(super) told: Option<BTreeSet<NodeId>>,
+    /// When the order is repeated next.
     pub(super) next_ms: u64,
 }
 
@@ -36,7 +38,8 @@ impl Pause {
         self.told.is_some()
     }
 
-    /// A member knows the order of this time.
+    /// A member confirms the order of this time. A late answer to a former order does not count, or the member would
+    /// never get the present one.
     pub(super) fn known_by(&mut self, from: NodeId, at_ms: u64) {
         if let Some(told) = &mut self.told
             && at_ms == self.order.at_ms

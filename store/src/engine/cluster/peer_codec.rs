@@ -1,4 +1,5 @@
-//! Encoded messages between the engines of two nodes.
+//! Encodes the requests and responses between the engines of two nodes for callers outside the engine: the fuzzer,
+//! tests of the format, and the loop that completes a node's status.
 
 use pickbox_raft_core::ids::Index;
 use pickbox_types::alarm::Alarm;
@@ -23,6 +24,7 @@ use crate::engine::peer_message::PeerMessage;
 pub fn reread(bytes: &[u8]) -> Option<Vec<u8>> {
     let message = match PeerMessage::read(bytes).ok()? {
         PeerMessage::Tell { version, number, told } => {
+            // As a node does with each response that it receives.
             PeerMessage::Tell { version, number, told: told.bounded() }
         }
         message @ PeerMessage::Ask { .. } => message,
@@ -101,6 +103,7 @@ pub fn examples() -> Vec<Vec<u8>> {
     asks.iter().chain(&tells).filter_map(|message| postcard::to_allocvec(message).ok()).collect()
 }
 
+/// A status with the optional and nested parts filled in.
 fn example_status(path: &RelPath) -> NodeStatus {
     let late =
         OverdueWork { for_ms: 12_000, what: WorkKind::Placing, detail: Some(path.to_string()) };

@@ -1,4 +1,7 @@
-//! Sends requests to the engines of other nodes, and answers theirs.
+//! Sends requests to the engines of other nodes, and hands their requests and responses to the parts that they concern.
+//!
+//! A request carries a number, which its responses repeat. Messages may be lost, so a sender repeats a request that it
+//! needs answered. A node that cannot answer truthfully yet therefore just stays silent.
 
 use pickbox_raft_core::ids::NodeId;
 use pickbox_types::requests::{Answer, HoldChoice};
@@ -47,21 +50,25 @@ impl Engine {
         if version != QUESTIONS_VERSION {
             return self.respond_to_peer(from, number, PeerResponse::Unknown);
         }
+        // A *hold* is a set of changes that await approval. The person who decides may be on another node.
         let decider = |hold: &str| Decider::Peer { from, number, hold: hold.to_owned() };
         let told = match question {
             PeerRequest::Placed { index, below } => self.placed_for(from, number, *index, below)?,
             PeerRequest::Why { path } => PeerResponse::Why(Box::new(self.facts_of(path)?)),
             PeerRequest::Contents { contents } => match self.lacks(contents)? {
                 Some(told) => told,
-                // The other node repeats the request.
+                // This node cannot know yet what it has, and a wrong "lacks" could make a content count as lost. The
+                // other node repeats the request.
                 None => return Ok(()),
             },
             PeerRequest::Order(order) => {
                 self.ordered(order)?;
+                // Also if this node has a later order, so that the sender stops repeating this one.
                 PeerResponse::Ordered { at_ms: order.at_ms }
             }
             PeerRequest::FolderMode => match self.own_folder_mode() {
                 Some(told) => told,
+                // This node is new itself, so the mode of its folder is no model.
                 None => return Ok(()),
             },
             PeerRequest::Approve { hold } => {
@@ -76,6 +83,8 @@ impl Engine {
                 refusal => return self.answer_decider(decider(hold), refusal),
             },
             PeerRequest::SnapshotEnds { name, before } => {
+                // This comes beside the log, because a node with a full disk applies no entries, and deleting a
+                // snapshot may be what frees it.
                 self.snapshot_ends(name, *before);
                 return Ok(());
             }
@@ -84,7 +93,9 @@ impl Engine {
                 return Ok(());
             }
             PeerRequest::NodeStatus => {
+                // A client looks at the status on that node, so this one measures its latency too.
                 self.looked_at();
+                // The status has parts from outside the engine, so it is completed and sent there.
                 let store = Box::new(self.store_status()?);
                 self.out.push_back(Outgoing::NodeStatus { to: from, number, store });
                 return Ok(());
@@ -131,6 +142,8 @@ impl Engine {
             PeerResponse::NoHold { why } => {
                 self.clients.barriers.decisions.answer(from, number, Answer::NoHold(why));
             }
+            // What is left answers whether an entry is placed. The number tells who asked: the pacing of large batches,
+            // the measuring of the latency, or a client that waits.
             told if number == PACES => self.outbound.pace.heard(from, Some(&told)),
             told if number == FOLLOWS => self.latency_response(from, &told),
             told => {

@@ -44,14 +44,15 @@ pub enum PeerRequest {
     },
     /// A person paused or resumed all nodes.
     Order(Order),
-    /// The mode of the folder itself.
+    /// The mode of the folder itself. A new node asks for it, so that its folder is no more open than the others.
     FolderMode,
-    /// A person approved a hold of the node. It is sent once, and only if [`NodeStatus::accepts_decisions`].
+    /// A person approved a hold of the node: changes that it keeps back, such as a mass deletion. It is sent once, and
+    /// only if [`NodeStatus::accepts_decisions`], since older releases do not understand it.
     Approve {
         /// The id of the hold.
         hold: String,
     },
-    /// The same for a rejection.
+    /// A person rejected a hold of the node. It is sent once, and only if [`NodeStatus::accepts_decisions`].
     Reject {
         /// The id of the hold.
         hold: String,
@@ -63,7 +64,8 @@ pub enum PeerRequest {
         /// The number of files on earlier pages.
         skip: u64,
     },
-    /// A person deletes a snapshot. It has no response, and is sent only from level 9 on.
+    /// A person deletes a snapshot. This goes beside the log, because a node with a full disk applies no entries, and
+    /// may need just that space. It has no response, and is sent only from level 9 on.
     SnapshotEnds {
         /// Its name.
         name: SnapshotName,
@@ -126,7 +128,7 @@ pub enum PeerResponse {
         /// The message for the person.
         why: String,
     },
-    /// As [`Self::Decided`], for a hold with overwrites. From level 8 on.
+    /// A hold with overwrites is approved or rejected. From level 8 on.
     OverwritesDecided {
         /// Its files and directories.
         count: u64,
@@ -136,7 +138,8 @@ pub enum PeerResponse {
 }
 
 impl PeerResponse {
-    /// The same with texts cut to their bounds.
+    /// This response with its texts cut to their bounds, so that it fits into a message and a peer cannot fill this
+    /// node's memory.
     pub(super) fn bounded(mut self) -> Self {
         match &mut self {
             Self::Waits { why } | Self::Blocked { why } | Self::NoHold { why } => cut(why),

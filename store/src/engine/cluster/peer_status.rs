@@ -1,5 +1,7 @@
 //! The status of the whole cluster. The other nodes are asked only when a client looks, so an idle cluster stays idle.
 //! Their answers are reused for a moment, so many clients cost no more than one.
+//!
+//! Some other requests need fresh answers of all nodes too, and wait in the same queue.
 
 use pickbox_types::requests::{Answer, Query, Request};
 
@@ -23,6 +25,7 @@ impl Engine {
             }
         }
         self.cluster.peer_statuses.push(request);
+        // The queue is bounded, so all its clients get what is known by now.
         if self.cluster.peer_statuses.len() > STATUS_REQUESTS_MAX {
             return self.answer_status_requests();
         }
@@ -46,10 +49,13 @@ impl Engine {
         status.alarms.extend(self.clock_alarms(&others));
         for request in self.cluster.peer_statuses.take_waiting() {
             match request.query {
+                // Every member has to know the new level.
                 Query::RaiseLevel => self.raise_level(request, &others),
+                // These go to the node that has the hold, if its status says that it understands them.
                 Query::Approve(_) | Query::Reject(_) | Query::HeldFiles { .. } => {
                     self.send_decision(request)?;
                 }
+                // The leader asks this itself, before it removes versions by their age.
                 Query::CompareClocks => self.clocks_received(&others),
                 _ => (request.reply)(Answer::Cluster(Box::new(status.clone()), others.clone())),
             }

@@ -1,4 +1,7 @@
 //! The last status of each other node, and the clients that wait for a newer one.
+//!
+//! Nodes are asked only when a client looks, and an answer is reused for a moment, so that many clients cost no more
+//! than one. A node that does not answer delays clients only briefly: they get its last status, marked as silent.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +16,8 @@ pub(in crate::engine) const FRESH_MS: u64 = 250;
 pub(in crate::engine) const ANSWER_MS: u64 = 1_000;
 /// An unanswered request is repeated after this: it may be lost, and standbys judge by the answers whether a writer lives.
 const RESEND_MS: u64 = 1_500;
-/// Clients wait again for a node that did not answer after this.
+/// Clients wait again for a node that did not answer after this. Until then they do not, or a dead node would slow down
+/// every one of them.
 pub(in crate::engine) const ASK_AGAIN_MS: u64 = 5_000;
 /// Clients that may wait for the other nodes; one more is answered with what is known.
 pub(in crate::engine) const STATUS_REQUESTS_MAX: usize = 64;
@@ -27,11 +31,11 @@ struct CachedStatus {
     sent_ms: u64,
     /// The last answer and its time.
     heard: Option<(u64, Box<NodeStatus>)>,
-    /// Whether a message could not be sent to it since then.
+    /// Whether a message could not be sent to the node since its last answer.
     is_unreachable: bool,
     /// Whether the answer must not be reused: the node was joining, or has confirmed a later entry since.
     is_outdated: bool,
-    /// See [`PeerReport::path_hash`].
+    /// A hash of the path of the node's folder; zero if that is unknown.
     path_hash: u64,
 }
 
@@ -66,8 +70,12 @@ impl PeerStatusCache {
         let is_due = self.is_due(peer, now_ms);
         if is_due {
             let known = self.known.entry(peer).or_default();
-            known.asked_ms =
-                known.asked_ms.filter(|it| now_ms < it + ASK_AGAIN_MS).or(Some(now_ms));
+            // A repetition keeps the time of the first request, by which clients stop waiting.
+            let is_repeated =
+                known.asked_ms.is_some_and(|asked_ms| now_ms < asked_ms + ASK_AGAIN_MS);
+            if !is_repeated {
+                known.asked_ms = Some(now_ms);
+            }
             known.sent_ms = now_ms;
         }
         is_due
@@ -100,24 +108,28 @@ impl PeerStatusCache {
         let heard = known.and_then(|known| known.heard.as_ref());
         PeerReport {
             id,
-            // If it is connected again by now, its last status is still one of its former run.
+            // A node that was unreachable stays silent until it answers. Even if it is connected again, its last status
+            // may be one of its former run.
             silent: known.is_some_and(|known| known.asked_ms.is_some() || known.is_unreachable),
             vitals: heard.map(|(at_ms, vitals)| (now_ms.saturating_sub(*at_ms), vitals.clone())),
-            path_hash: known.map_or(0, |it| it.path_hash),
+            path_hash: known.map_or(0, |known| known.path_hash),
         }
     }
 
     /// The status of a node, if it answered the last request.
     pub(in crate::engine) fn current(&self, id: NodeId) -> Option<&NodeStatus> {
-        let known = self.known.get(&id).filter(|it| it.asked_ms.is_none() && !it.is_unreachable)?;
+        let known = self
+            .known
+            .get(&id)
+            .filter(|known| known.asked_ms.is_none() && !known.is_unreachable)?;
         known.heard.as_ref().map(|(_, status)| &**status)
     }
 
     /// Whether a node was asked, can be reached, and has not reported since a time.
     pub(in crate::engine) fn is_awaited(&self, id: NodeId, since_ms: u64) -> bool {
-        self.known.get(&id).is_some_and(|it| {
-            let is_old = it.heard.as_ref().is_none_or(|(heard_ms, _)| *heard_ms < since_ms);
-            it.asked_ms.is_some() && !it.is_unreachable && is_old
+        self.known.get(&id).is_some_and(|known| {
+            let is_old = known.heard.as_ref().is_none_or(|(heard_ms, _)| *heard_ms < since_ms);
+            known.asked_ms.is_some() && !known.is_unreachable && is_old
         })
     }
 
@@ -135,7 +147,7 @@ impl PeerStatusCache {
         heard.filter(move |(at_ms, _)| *at_ms >= since_ms).map(|(_, status)| &**status)
     }
 
-    /// Another node reports its status.
+    /// Another node reports its status. It is dropped if that node was never asked, or has left the cluster.
     pub(in crate::engine) fn take_status(
         &mut self,
         from: NodeId,
@@ -143,8 +155,10 @@ impl PeerStatusCache {
         now_ms: u64,
     ) {
         if let Some(known) = self.known.get_mut(&from) {
-            // That problem usually ends within milliseconds, and a script checks the status right after.
-            let is_outdated = status.typed_alarms.iter().any(|it| it.kind == ProblemKind::Joining);
+            // The problem that a node is joining usually ends within milliseconds, and a script checks the status right
+            // after. So such an answer is not reused.
+            let is_outdated =
+                status.typed_alarms.iter().any(|alarm| alarm.kind == ProblemKind::Joining);
             *known = CachedStatus {
                 heard: Some((now_ms, status)),
                 is_outdated,
@@ -153,12 +167,13 @@ impl PeerStatusCache {
         }
     }
 
-    /// The same node reports where its folder is.
+    /// Notes the hash of its folder's path that a node has sent with its status.
     pub(super) fn note_path(&mut self, from: NodeId, path_hash: u64) {
-        self.known.entry(from).and_modify(|it| it.path_hash = path_hash);
+        self.known.entry(from).and_modify(|known| known.path_hash = path_hash);
     }
 
-    /// A node has confirmed an entry to a client, which must not be shown an earlier status next.
+    /// A node has confirmed an entry to a client. The client must not be shown an earlier status next, so such a one is
+    /// not reused.
     pub(super) fn note_confirmed(&mut self, from: NodeId, index: Index) {
         if let Some(CachedStatus { heard: Some((_, status)), is_outdated, .. }) =
             self.known.get_mut(&from)

@@ -1,8 +1,9 @@
-//! Clients' writes while no leader is known: refused before they are proposed, unknown after (P6), and both only
-//! if the loss lasts.
+//! Answers the writes of clients while no leader is known, so that they do not wait for ever. A short loss, as in an
+//! election, goes unnoticed.
 //!
-//! A proposal cannot be taken back after it was sent: the log repeats it until it is settled. So a write whose client
-//! was told "unknown" may be committed later. A write that was never sent is refused for certain.
+//! A proposal cannot be taken back after it was sent: the log repeats it until it is settled. So its client can only be
+//! told "unknown", and the write may be committed later. That is the worse answer, so it is given late. A write that
+//! was never sent is refused for certain, and sooner.
 
 use pickbox_raft_core::ids::NodeId;
 use pickbox_types::requests::Answer;
@@ -12,7 +13,8 @@ use crate::engine::outbound::in_flight::{Flight, InFlight};
 use crate::engine::state::Engine;
 
 impl InFlight {
-    /// Answers the clients of this proposal that the outcome of their writes is unknown.
+    /// Answers the clients of this proposal that the outcome of their writes is unknown. Each write leaves a
+    /// placeholder, because the outcomes of the proposal are matched by position.
     pub(in crate::engine) fn forget_clients(&mut self) {
         for flight in &mut self.flights {
             if let Flight::Api(_) = flight
@@ -62,11 +64,13 @@ impl Engine {
         if self.has_no_leader_for(REFUSED_AFTER_MS) {
             self.refuse_unsent_writes();
         }
+        // Transactions whose large contents are still being sent have a time limit of their own.
         self.large_transactions_tick();
         let lost_for_ms = self.cluster.quorum.lost_for_ms(self.clock.now_ms);
         if !self.awaits_quorum() || lost_for_ms < UNKNOWN_AFTER_MS {
             return;
         }
+        // The writes that are still queued were in a proposal before.
         for write in self.outbound.api_writes.take_all() {
             self.end_write(write, Answer::Unknown);
         }

@@ -1,6 +1,8 @@
-//! The retention of displaced versions in the list. The list is agreed state, so only entries of the log shorten it:
-//! the leader proposes that, with a wall time. Each node manages the bytes of the versions itself (see
-//! `contents::history` and `syncer`).
+//! Keeps the list of old versions within its age and its size. The list names the versions that were *displaced*, that
+//! is, replaced or deleted.
+//!
+//! It is agreed state, so only entries of the log shorten it: the leader proposes that, with a wall time. Each node
+//! manages the bytes of the versions itself (see `contents::history` and `syncer`).
 
 use pickbox_types::history_rows::{HISTORY_KEPT_MS, PRUNE_ROWS_MAX};
 use pickbox_types::level::Level;
@@ -20,6 +22,7 @@ impl Engine {
     /// If this node leads and the time has come, finds the versions that were displaced too long before `wall_ms`, and
     /// those that make a list too long. Before [`Level::RULES`], these are the oldest.
     pub(in crate::engine) fn retention_tick(&mut self, wall_ms: u64) -> Result<(), Fatal> {
+        // One node suffices to propose, and it has to have applied the log.
         if !self.cluster.quorum.leads
             || !self.is_live()
             || self.clock.now_ms < self.cluster.retention.next_ms
@@ -29,6 +32,8 @@ impl Engine {
         self.cluster.retention.next_ms = self.clock.now_ms + PRUNE_EVERY_MS;
         let old = wall_ms.saturating_sub(HISTORY_KEPT_MS);
         let is_old = self.index.displaced_ms(0)?.is_some_and(|oldest| oldest < old);
+        // A clock that is a month ahead would remove all versions. So age counts only after the other members have
+        // confirmed this clock, and they are asked only if something is old enough to go.
         let is_trusted = self.clock.now_ms < self.cluster.retention.trusted_until;
         let by_age = is_old && is_trusted;
         if !is_trusted && (is_old || self.index.oldest_change_ms()?.is_some_and(|ms| ms < old)) {
@@ -38,15 +43,20 @@ impl Engine {
         let rows_max = rows_max(total.filter(|total| *total > 0));
         #[cfg(test)]
         let rows_max = self.cluster.retention.told_rows_max.unwrap_or(rows_max);
+        // Scheduled snapshots, and the record of changes that makes up the exact past, are the leader's upkeep too.
+        // Without a trusted clock, the time 0 leaves only their limit of rows.
         self.take_due_snapshots(wall_ms);
         if self.prune_changes(if is_trusted { old } else { 0 }, rows_max)? {
             self.cluster.retention.next_ms = self.clock.now_ms + PRUNE_MORE_MS;
         }
         let mut too_many = self.index.history_rows().saturating_sub(rows_max);
+        // From this level on the rows to remove are chosen one by one, so that a busy file does not push out the
+        // versions of all others. Before it, an entry can only remove all rows up to a time.
         if self.index.level() >= Level::RULES {
             self.thin_rows(rows_max)?;
             too_many = 0;
         }
+        // The time just after the newest of the rows that are too many, as far as one entry can remove them.
         let last = PRUNE_ROWS_MAX - 1;
         let too_many = usize::try_from(too_many).unwrap_or(last).min(PRUNE_ROWS_MAX);
         let by_count = match too_many.checked_sub(1) {
@@ -54,6 +64,7 @@ impl Engine {
             None => None,
         };
         let before_ms = by_age.then_some(old).max(by_count);
+        // That entry will be full, so more old rows may be left.
         if let Some(before_ms) = before_ms
             && self.index.displaced_ms(last)?.is_some_and(|ms| ms < before_ms)
         {
@@ -63,7 +74,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Does the next step of shortening the list to `rows_max` rows, if it is longer.
+    /// Does the next step of shortening the list to `rows_max` rows, if it is longer: reads a page of it, or proposes
+    /// the removal of rows that were chosen after the last page.
     fn thin_rows(&mut self, rows_max: u64) -> Result<(), Fatal> {
         let thinning = &mut self.cluster.retention.thinning;
         if thinning.has_chosen() {
@@ -74,6 +86,7 @@ impl Engine {
             thinning.read(
                 &page,
                 rows_max,
+                // After an error the path counts as existing.
                 |path| !matches!(self.index.resolve(path), Ok(None)),
                 |row| row.is_in_cut(self.index.snapshots().cuts(), self.index.services()),
             );
@@ -85,7 +98,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Compares the members' clocks first, because a clock that is a month ahead would remove all versions.
+    /// Asks the other members for their status, which has their clocks. The answers go to [`Self::clocks_received`].
     fn ask_for_clocks(&mut self) -> Result<(), Fatal> {
         let reply = Box::new(|_: Answer| ());
         self.request_cluster_status(Request {

@@ -1,16 +1,16 @@
-//! When displaced versions are removed from the list.
+//! When the leader shortens the list of old (*displaced*) versions, and how long that list may be.
 
 use pickbox_types::history_rows::HISTORY_ROWS_MAX;
 
 use super::row_thinning::RowThinning;
 
-/// Interval at which the leader checks the list,
+/// Interval at which the leader checks the list.
 pub(in crate::engine) const PRUNE_EVERY_MS: u64 = 60_000;
-/// and the shorter one while one entry cannot remove all old rows: some 4,000 rows a second.
+/// The shorter interval while one entry cannot remove all old rows: some 4,000 rows a second.
 pub(in crate::engine) const PRUNE_MORE_MS: u64 = 250;
-/// The list may take this part of the disk,
+/// The list may take one part in so many of the disk.
 const DISK_DIVISOR: u64 = 50;
-/// and a row with its keys takes so much.
+/// The space that a row takes with its keys.
 const ROW_BYTES: u64 = 512;
 
 /// The time of the next check, and the result of the last one.
@@ -19,7 +19,8 @@ pub(in crate::engine) struct RetentionSchedule {
     pub(in crate::engine) next_ms: u64,
     /// The next proposal removes the versions that were displaced before this time.
     pub(in crate::engine) before_ms: Option<u64>,
-    /// Until this time the clock of this node may decide what is old.
+    /// Until this time the clock of this node may decide what is old, because a majority has confirmed it. A clock that
+    /// is far ahead would remove all versions.
     pub(super) trusted_until: u64,
     pub(super) thinning: RowThinning,
     /// The limit that a test sets.

@@ -1,6 +1,8 @@
-//! The choice of rows to remove from a list of versions that is too long. [`pickbox_types::thinning`] has the order.
+//! Chooses the rows to remove from a list of old versions that is too long, so that a busy file does not push out the
+//! versions of all others. [`pickbox_types::thinning`] has the order.
 //!
-//! The leader reads the list a page at a time, and then proposes the chosen rows in several entries.
+//! The leader reads the list a page at a time, so that edits do not wait, and then proposes the chosen rows in several
+//! entries.
 
 use pickbox_types::history_rows::{HistoryKey, HistoryRow, PRUNE_ROWS_MAX};
 use pickbox_types::name::RelPath;
@@ -14,13 +16,15 @@ pub(super) const PAGE_ROWS: usize = 8_192;
 pub(in crate::engine) struct RowThinning {
     /// The last row that was read.
     cursor: Option<HistoryKey>,
-    /// The number of rows that stay for the kept cuts.
+    /// The number of rows that stay because a kept cut has them. A *cut* is a state of a service that can be restored,
+    /// and it needs the versions of all its files.
     spared: u64,
     /// The other rows that were read so far, newest first.
     keys: Vec<HistoryKey>,
     versions: Vec<OldVersion>,
+    /// The directories above those rows, among which the room is shared.
     directories: Directories,
-    /// The time of the first of them.
+    /// The time of the newest of those rows. A version counts as young by this time, and not by this node's clock.
     newest_ms: Option<u64>,
     /// The rows that are still to be removed, the first at the end.
     chosen: Vec<HistoryKey>,
@@ -32,8 +36,9 @@ impl RowThinning {
         self.cursor
     }
 
-    /// Takes in the next page. After the last one, chooses rows so that at most `rows_max` are left. Up to half of
-    /// them are those of the newest kept cuts.
+    /// Takes in the next page, newest row first. After the last one, chooses rows so that at most `rows_max` are left.
+    /// Up to half of them are those of the newest kept cuts; with more, a busy service would leave no room for other
+    /// files.
     pub(super) fn read(
         &mut self,
         page: &[HistoryRow],
@@ -43,6 +48,7 @@ impl RowThinning {
     ) {
         let mut version = |row: &HistoryRow| OldVersion {
             lineage: Lineage::of(row, self.directories.above(&row.path, &exists)),
+            // Only the number of rows is limited here. Each node limits the bytes itself.
             bytes: 0,
             is_busy: false,
             is_young: self.newest_ms.get_or_insert(row.wall_ms).abs_diff(row.wall_ms) < YOUNG_MS,
@@ -56,6 +62,7 @@ impl RowThinning {
                 self.versions.push(version(row));
             }
         }
+        // A full page: more may follow.
         if page.len() == PAGE_ROWS {
             return;
         }

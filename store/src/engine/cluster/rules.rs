@@ -1,4 +1,5 @@
-//! Changes of the folder's rules (`pickbox rule`), and their effect on this node.
+//! Changes of the folder's rules (`pickbox rule`), and their effect on this node. A rule gives the paths of a pattern a
+//! setting, such as the one host that may write them. Rules are agreed state, so they change by entries of the log.
 
 use pickbox_types::level::Level;
 use pickbox_types::op::Op;
@@ -29,25 +30,33 @@ impl Engine {
             // The entry would stop every member that runs a former version.
             return Ok(Some(RuleRefusal::NeedsUpgrade));
         }
+        // A claim makes a host the writer of a directory. If this host ignores it or has a mount there, the others
+        // would get nothing to take over with.
         let RuleChange::Claim(pattern, _) = change else { return Ok(None) };
         let Some(directory) = pattern.path() else { return Ok(None) };
         Ok(self.why_unreplicated(&directory)?.map(RuleRefusal::Unreplicated))
     }
 
-    /// Sends the rules to the watcher, which needs the keys `open` and `writer`.
+    /// Sends the rules to the watcher, which needs the keys `open` and `writer`. Below [`Level::RULES`] there are no
+    /// rules.
     pub(in crate::engine) fn tell_watcher_rules(&mut self) {
         if self.index.level() >= Level::RULES {
             self.out.push_back(Outgoing::Watch(WatchRequest::Rules(self.index.rules().clone())));
         }
     }
 
-    /// Called at the start, after a state was taken over, and after each entry that changed the rules.
+    /// Brings all parts in line with the rules. Called at the start, after a state was taken over, and after each entry
+    /// that changed the rules.
     pub(in crate::engine) fn rules_changed(&mut self) -> Result<(), Fatal> {
         log::debug!("event=rules_in_force count={}", self.index.rules().all().len());
         self.tell_watcher_rules();
         self.writers_changed()?;
+        // Changes that await approval go on if `hold=never` covers them now.
         self.release_exempt()?;
+        // Files that stayed on this host after their ignore rule was removed are sent if `unignore=always` covers them
+        // now.
         self.release_pins_by_rule()?;
+        // Deleted directories that stayed only for the ignored files in them may be removable now.
         self.try_all_kept()
     }
 }

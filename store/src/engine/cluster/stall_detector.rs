@@ -1,4 +1,4 @@
-//! Remembers how long the folder has been behind the log.
+//! Remembers how long the folder has been behind the log, so that the status can report placing that is stuck.
 
 use pickbox_raft_core::ids::Index;
 
@@ -8,8 +8,8 @@ pub(in crate::engine) const LATE_MS: u64 = 10_000;
 /// Interval at which the folder is checked while it is behind.
 pub(in crate::engine) const SAMPLE_MS: u64 = 1_000;
 
-/// The last entry that was applied at one moment. Some entry may always be unplaced, so a new one is sampled only when
-/// the folder shows this one.
+/// The last entry that was applied at one moment. On a busy node some entry is always unplaced, so being behind proves
+/// nothing. What counts is how long one sampled entry takes; a new one is sampled only when the folder shows this one.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct StallDetector {
     since_ms: u64,

@@ -1,4 +1,8 @@
-//! Reports work that has waited for long, unless its explanation says that this is to be expected.
+//! Finds the overdue work that the status reports: a long first scan, a change that is not sent, or an entry that is
+//! not placed.
+//!
+//! Some waits are normal or are reported in another way, such as changes that await approval. Only work whose
+//! explanation says that it should be prompt (`HealthRule::Prompt`) counts here.
 
 use pickbox_types::node_status::{OverdueWork, WorkKind};
 
@@ -14,6 +18,8 @@ impl Engine {
         self.index.position().index > self.placed_index()
     }
 
+    /// Samples how far the folder is behind the log. During the first scan that is expected, and the scan is reported
+    /// instead.
     pub(in crate::engine) fn stalls_tick(&mut self) {
         if self.has_scanned() {
             let applied = self.index.position().index;
@@ -22,10 +28,12 @@ impl Engine {
         }
     }
 
-    /// The late work that STATUS shows.
+    /// The first overdue work that is found, for STATUS. Only [`CHECKED_MAX`] items of each kind are examined, so that
+    /// the status stays quick.
     pub(in crate::engine) fn late(&self) -> Result<Option<OverdueWork>, Fatal> {
         let now_ms = self.clock.now_ms;
         if !self.has_scanned() {
+            // The engine's clock begins at its start.
             let late = OverdueWork { for_ms: now_ms, what: WorkKind::Scanning, detail: None };
             return Ok((now_ms >= LATE_MS).then_some(late));
         }

@@ -1,4 +1,5 @@
-//! The work of this folder that only time brings forward.
+//! The timer work of the parts in `cluster`. An idle node gets no ticks, so each part that waits for a time has to
+//! appear in the deadline.
 
 use crate::engine::clock::TICK_MS;
 use crate::engine::cluster::ClusterState;
@@ -22,12 +23,17 @@ impl Engine {
     pub(in crate::engine) fn cluster_deadline(&self) -> Option<u64> {
         let ClusterState { retention, quorum, upgrade, pause, peer_statuses, .. } = &self.cluster;
         let now_ms = self.clock.now_ms;
+        // Each of these repeats a message or has a time limit: an unsent digest, clients without a leader, the level of
+        // a new cluster, an order to pause, and clients that wait for the status of other nodes.
         let waits = self.has_digest_to_send()
             || self.awaits_quorum()
             || upgrade.waits_for_time()
             || pause.waits_for_time()
             || peer_statuses.len() > 0;
+        // Only the leader removes old versions. Its time may be in the past while it is starting, which must not make
+        // the loop spin.
         let prune = quorum.leads.then(|| retention.next_ms.max(now_ms + TICK_MS));
+        // Placing that is stuck raises no event.
         let sample = self.is_behind_log().then_some(now_ms + SAMPLE_MS);
         [self.next_tick(waits), prune, sample].into_iter().flatten().min()
     }

@@ -12,11 +12,12 @@ use crate::engine::cluster::level_upgrade::UnsupportedEntry;
 use crate::engine::state::Engine;
 
 impl Engine {
-    /// Whether an entry needs a later version, or comes after one that does.
+    /// Whether an entry needs a later version, or comes after one that does. The first such entry is noted and logged.
     pub(in crate::engine) fn needs_newer_version(&mut self, entry: &Entry) -> bool {
         if self.cluster.unsupported.is_some() {
             return true;
         }
+        // Only changes of the folder have a format that depends on the version.
         let Content::Proposal(proposal) = &entry.content else { return false };
         let Payload::Data(bytes) = &proposal.payload else { return false };
         let Some(needed) = payload::needed(bytes, self.cluster.upgrade.newest) else {

@@ -1,8 +1,9 @@
-//! Raises the level: the log changes the rules for its later entries when every member knows them.
+//! Raises the *level*, the version of the rules by which all nodes apply the log. An entry raises it for all later
+//! entries, once every member knows the new rules.
 //!
-//! An admin decides when, because the former version cannot run any more afterwards, and no program should take
-//! that way back at night. A new cluster has no former version, so it goes to the newest level in its first
-//! minute.
+//! An admin decides when, because the former release cannot run any more afterwards, and no automatic update should
+//! close that way back. A new cluster has no former release, so its *founder*, the node that created it, raises it to
+//! the newest level in its first minute.
 
 use pickbox_raft::api::Command;
 use pickbox_raft::net::Protocol;
@@ -26,7 +27,7 @@ use crate::engine::state::Engine;
 
 /// The founder of a cluster tries to raise the level for so long after its start.
 const FOUNDING_MS: u64 = 60_000;
-/// It sends no files for so long while other members have not answered.
+/// The founder sends no files for so long while other members have not answered.
 const FIRST_LEVEL_MS: u64 = 5_000;
 /// Interval between two tries.
 const TRY_MS: u64 = 1_000;
@@ -43,6 +44,8 @@ impl Engine {
             return Ok(());
         }
         let Rules { level, newest } = self.rules();
+        // The level is reached, or the cluster is no longer new and an admin has to decide, or it is not this node's
+        // job.
         if newest <= level || self.clock.now_ms >= FOUNDING_MS || self.me != Members::FOUNDER {
             self.cluster.upgrade.is_founding = false;
             return Ok(founding_mark::remove(&self.disk.state, newest)?);
@@ -56,16 +59,21 @@ impl Engine {
         self.request_cluster_status(request)
     }
 
-    /// Whether a new cluster of one is about to reach the newest level. Requests that depend on the level wait for that.
+    /// Whether a new cluster of one is about to reach the newest level. Requests that depend on the level wait for
+    /// that, unless the node may not propose: then they would wait for as long as it is halted.
     pub(in crate::engine) fn is_raising_alone(&self) -> bool {
         self.level_to_come().is_some() && (!self.is_live() || self.may(Activity::Propose))
     }
 
-    /// Whether the founder holds back its files, so that the exact past begins with an empty folder.
+    /// Whether the founder holds back its files. The *exact past*, the record of all changes, is kept only at higher
+    /// levels, and should begin with an empty folder.
     pub(in crate::engine) fn awaits_first_level(&self) -> bool {
         let Rules { level, newest } = self.rules();
-        self.cluster.upgrade.is_founding && level < newest && self.clock.now_ms < FIRST_LEVEL_MS
-            || self.level_to_come().is_some()
+        // Other members may never answer, so that wait is limited. A lone founder depends on nobody.
+        let awaits_members = self.cluster.upgrade.is_founding
+            && level < newest
+            && self.clock.now_ms < FIRST_LEVEL_MS;
+        awaits_members || self.level_to_come().is_some()
     }
 
     /// The level that a new cluster of one will reach without a request.
@@ -84,6 +92,7 @@ impl Engine {
         log::info!("event=level_raised level={}", self.index.level());
         self.lifecycle.bytes_since_checkpoint += CHECKPOINT_LOG_BYTES;
         self.require_current_protocol();
+        // The new level may be the one from which on ignored files leave the cluster's tree.
         self.search_for_ignored(FileId::ROOT);
     }
 
@@ -95,12 +104,13 @@ impl Engine {
         }
     }
 
-    /// Raises the level if the answers of the other members allow it.
+    /// Raises the level if all members have just reported that they know a higher one. A member that does not know it
+    /// would stop replicating at that entry.
     pub(in crate::engine) fn raise_level(&mut self, request: Request, others: &[PeerReport]) {
-        // An older answer may come from a former run of the node.
-        let told = |other: &PeerReport| {
-            let vitals = other.vitals.as_ref().filter(|_| !other.silent);
-            vitals.filter(|(age_ms, _)| *age_ms <= ANSWER_MS).map(|(_, vitals)| vitals.clone())
+        // An older answer may come from a former run of the node, which may have been downgraded since.
+        let told = |other: &PeerReport| match &other.vitals {
+            Some((age_ms, vitals)) if !other.silent && *age_ms <= ANSWER_MS => Some(vitals.clone()),
+            _ => None,
         };
         let mut members = vec![(self.me, Some(self.cluster.upgrade.newest))];
         let mut versions = vec![(self.me, VERSION.to_owned())];

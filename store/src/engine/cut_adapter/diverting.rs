@@ -1,8 +1,13 @@
-//! Keeps a directory with cuts out of the replication of single files. Whatever would compare, propose or place a file
-//! there only marks its path.
+//! Keeps a directory with cuts out of the replication of single files.
 //!
-//! There are two exceptions. Ignore files keep their own guards. And what a client with the lock's token has written, or a
-//! scrub has found rotten, is placed; cuts wait for that.
+//! A single file that is sent between two cuts would give the log a state that never existed, and one that is placed
+//! would change the disk under the running service. So whatever would compare, propose or place a file there is
+//! *diverted*: it only *marks* the path, and the next cut compares it with the log. A path is *uneven* if its row
+//! differs from the log; it is remembered in case cuts end before one has covered it.
+//!
+//! There are two exceptions. Ignore files are sent singly, with their own guards against exposing files. And what a
+//! client with the lock's token has written, or a scrub has found corrupt, is placed; cuts wait for that, or they would
+//! undo it.
 
 use pickbox_types::cuts::CutMode;
 use pickbox_types::cuts::doubts::QUEUE_MS;
@@ -26,7 +31,8 @@ use crate::placed::{LocalId, Placed, Seen};
 
 /// A file that cannot be placed for so long was changed by the service too, whose version stays.
 const PLACING_MS: u64 = 3_000;
-/// `fdatasync` does not store times. So after a power outage, the files that were changed so shortly before it are read again.
+/// `fdatasync` does not store times. So after a power outage, the files that were changed so shortly before it are read
+/// again.
 const BUSY_SECS: i64 = 3_600;
 
 fn turns_cuts_on(op: &Op) -> bool {
@@ -34,6 +40,7 @@ fn turns_cuts_on(op: &Op) -> bool {
     matches!(change.action, ServiceAction::Report(_, TurnReport::Cuts(CutMode::On)))
 }
 
+/// Whether an operation is of a kind that a host proposes for a change in its folder, as opposed to a client's write.
 fn is_from_disk(op: &Op) -> bool {
     matches!(
         op,
@@ -56,13 +63,14 @@ impl Engine {
         self.cuts.mark_uneven(path, self.clock.now_ms);
     }
 
-    /// Whether a queued row has to wait, because its directory is about to get cuts again.
+    /// Whether a queued row has to wait, because its directory is about to get cuts again. The first of them will carry
+    /// it.
     pub(in crate::engine) fn waits_for_cuts(&self, id: LocalId) -> Result<bool, Fatal> {
         let returning = self.cuts.returning();
         Ok(!returning.is_empty()
             && self
                 .path_of_row(id)?
-                .is_some_and(|path| returning.iter().any(|it| path.is_within(it))))
+                .is_some_and(|path| returning.iter().any(|directory| path.is_within(directory))))
     }
 
     /// Turns a sighting in a directory with cuts into marks. Returns any other.
@@ -82,6 +90,8 @@ impl Engine {
             Sighting::Looked { dir, looks, .. } if self.cuts.covers(&dir) => {
                 self.divert_walk(&dir, looks)?;
             }
+            // A known name that the listing lacks may be deleted. That includes those which only the next cut's draft
+            // has.
             Sighting::Listed { dir, names, .. } if self.cuts.covers(&dir) => {
                 let mut missing = known_names_in(self, &dir)?;
                 missing.extend(self.cuts.drafted_names_in(&dir));
@@ -92,9 +102,11 @@ impl Engine {
                     self.mark_for_cut(dir.join(&name), CutMark::TREE);
                 }
             }
+            // The watcher could not list the directory, so the cut has to try itself.
             Sighting::Unlisted { dir, .. } if self.cuts.covers(&dir) => {
                 self.mark_for_cut(dir, CutMark::TREE);
             }
+            // Anything may have changed. The rest of the engine has to learn of that too.
             Sighting::EventsLost => {
                 for directory in self.cuts.directories().cloned().collect::<Vec<_>>() {
                     self.mark_for_cut(directory, CutMark::TREE);
@@ -113,6 +125,8 @@ impl Engine {
         }
     }
 
+    /// Whether a look is left to the next cut. An ignore file is not, unless its directory is new: the log cannot take
+    /// the file before the cut brings that directory.
     fn is_look_diverted(&self, look: &Observation) -> Result<bool, Fatal> {
         if look.place != Place::Folder || !self.cuts.covers(&look.path) {
             return Ok(false);
@@ -121,20 +135,26 @@ impl Engine {
         Ok(!is_ignore_file(&name) || !self.rows().is_known_directory(&parent, look.dir_ino)?)
     }
 
+    /// Marks the entries that a walk has found, except those that are surely as in the last cut.
     fn divert_walk(&mut self, directory: &RelPath, looks: Vec<(Name, Stat)>) -> Result<(), Fatal> {
         let parent = self.resolve_local(directory)?;
         let outage = self.lifecycle.outage.as_ref().and(self.lifecycle.racy.since);
         let was_busy = |seen: &Seen| {
-            outage.is_some_and(|it| it.secs.saturating_sub(seen.stat.mtime.secs) < BUSY_SECS)
+            outage
+                .is_some_and(|outage| outage.secs.saturating_sub(seen.stat.mtime.secs) < BUSY_SECS)
         };
-        // The former run knew which files had queued writes. Those land under unchanged times.
-        let last_cut_ms =
-            self.index.services().last_cut_ms_above(directory).filter(|_| !self.has_scanned());
+        // Only the former run knew which files had queued writes, and those land under unchanged times. So the first
+        // scan has the files reread that were written shortly before the last cut, or after it.
+        let last_cut_ms = if self.has_scanned() {
+            None
+        } else {
+            self.index.services().last_cut_ms_above(directory)
+        };
         let may_have_been_queued = |stat: &Stat| {
             let written_ms =
                 u64::try_from(stat.mtime.secs).unwrap_or(0).saturating_add(1).saturating_mul(1_000);
             stat.kind == Kind::File
-                && last_cut_ms.is_some_and(|it| it.saturating_sub(written_ms) < QUEUE_MS)
+                && last_cut_ms.is_some_and(|cut_ms| cut_ms.saturating_sub(written_ms) < QUEUE_MS)
         };
         for (name, stat) in looks {
             let row = parent.map_or(Ok(None), |parent| self.row_at(parent, &name))?;
@@ -142,9 +162,13 @@ impl Engine {
             let was_sent = row.as_ref().is_some_and(|(_, row)| row.base.is_some());
             let suspicion = match row.and_then(|(id, row)| Some((id, row.seen?))) {
                 _ if may_have_been_queued(&stat) => Suspicion::Written,
+                // Its times may hide a write from the end of the last run, or from before a power outage.
                 Some((id, seen)) if self.lifecycle.racy.has(id, &seen) || was_busy(&seen) => {
                     Suspicion::Written
                 }
+                // The log has it, and its row knows its content. A file with several names is marked by the first scan
+                // anyway: the cuts learn its names only by looking at them, and need them since a write raises an event
+                // for just one.
                 Some((_, seen))
                     if was_sent
                         && seen.body.is_some()
@@ -166,11 +190,14 @@ impl Engine {
         id: LocalId,
         row: &Placed,
     ) -> Result<bool, Fatal> {
+        // A row in flight still needs the outcome of its proposal.
         if !self.cuts.are_on() || is_ignore_file(&row.name) || self.pending.is_in_flight(id) {
             return Ok(false);
         }
         let Some(path) = self.path_of_row(id)? else { return Ok(false) };
-        let logged = row.base.as_ref().map_or(Ok(None), |it| self.index.path_of(it.id))?;
+        let logged = row.base.as_ref().map_or(Ok(None), |base| self.index.path_of(base.id))?;
+        // The path in the log decides: moving a file out of the service changes the service, and only a cut may do that.
+        // An ignored row is no part of any cut, and one that is being placed is an exception.
         if !self.cuts.covers(logged.as_ref().unwrap_or(&path))
             || self.is_ignored_row(id, row)?
             || self.is_being_placed(row)?
@@ -178,7 +205,8 @@ impl Engine {
             return Ok(false);
         }
         if !self.cuts.covers(&path) {
-            // It was moved out. The cut deletes it there, so it is new here.
+            // It was moved out. The cut deletes it in the service, so it and all below it are new at their present
+            // place.
             let below = self.rows().below(id, usize::MAX / 2)?.unwrap_or_default();
             for id in [id].into_iter().chain(below) {
                 let Some(row) = self.row(id)? else { continue };
@@ -187,28 +215,32 @@ impl Engine {
             }
             return Ok(true);
         }
+        // The cut takes over, so the row's own work ends.
         self.forget_local(id);
         self.pending.end_missing(id);
+        // Otherwise its file is gone, or another row has taken its name.
         let has_path = row.seen.is_some() && self.resolve_local(&path)? == Some(id);
-        if !has_path
-            || !self
+        let is_as_logged = has_path
+            && self
                 .index
                 .record_at(&path)?
-                .map_or(Ok(false), |it| self.rows().is_as_logged(row, &it))?
-        {
-            logged.into_iter().chain([path]).for_each(|it| self.mark_uneven(it));
+                .map_or(Ok(false), |record| self.rows().is_as_logged(row, &record))?;
+        if !is_as_logged {
+            logged.into_iter().chain([path]).for_each(|path| self.mark_uneven(path));
         }
         if has_path {
             self.note_long_lists(id, row);
         } else {
+            // A cut finds a deletion by comparing the disk with the log, so it needs no row for that.
             self.drop_rows_from(id)?;
         }
         Ok(true)
     }
 
-    /// Whether a row is one of the exceptions, and has no change of its own.
+    /// Whether a client or a scrub wants the file of a row placed, and the service has not changed it too. If it has,
+    /// its version wins, and the row is left to the cut.
     fn is_being_placed(&self, row: &Placed) -> Result<bool, Fatal> {
-        let Some(base) = row.base.as_ref().filter(|it| self.cuts.to_place.contains_key(&it.id))
+        let Some(base) = row.base.as_ref().filter(|base| self.cuts.to_place.contains_key(&base.id))
         else {
             return Ok(false);
         };
@@ -219,29 +251,31 @@ impl Engine {
         ))
     }
 
-    /// Leaves a file of the log to the next cut instead of placing it, if it is in a directory with cuts. Returns whether it is.
+    /// Leaves a file of the log to the next cut instead of placing it, if it is in a directory with cuts. Returns
+    /// whether it is.
     pub(in crate::engine) fn divert_file(&mut self, file: FileId) -> Result<bool, Fatal> {
         if !self.cuts.are_on() || self.cuts.to_place.contains_key(&file) {
             return Ok(false);
         }
         let row = self.row_of(file)?;
         let paths = [self.index.path_of(file)?, row.map_or(Ok(None), |id| self.path_of_row(id))?];
-        if !paths.iter().flatten().next().is_some_and(|it| self.cuts.covers(it)) {
+        // The path in the log decides, or that of the row if the log has deleted the file.
+        if !paths.iter().flatten().next().is_some_and(|path| self.cuts.covers(path)) {
             return Ok(false);
         }
         let both = row.map_or(Ok(None), |id| self.row(id))?.zip(self.index.record(file)?);
         if !both.map_or(Ok(false), |(row, record)| self.rows().is_as_logged(&row, &record))? {
-            paths.into_iter().flatten().for_each(|it| self.mark_uneven(it));
+            paths.into_iter().flatten().for_each(|path| self.mark_uneven(path));
         }
         Ok(true)
     }
 
     /// Whether a row is in a directory with cuts.
     pub(in crate::engine) fn is_cut_row(&self, id: LocalId) -> Result<bool, Fatal> {
-        Ok(self.cuts.are_on() && self.path_of_row(id)?.is_some_and(|it| self.cuts.covers(&it)))
+        Ok(self.cuts.are_on() && self.path_of_row(id)?.is_some_and(|path| self.cuts.covers(&path)))
     }
 
-    /// Lets a file be placed even if it is in a directory with cuts.
+    /// Lets a file be placed even if it is in a directory with cuts, so that a scrub can repair it.
     pub(in crate::engine) fn place_among_cuts(
         &mut self,
         id: LocalId,
@@ -253,7 +287,9 @@ impl Engine {
         Ok(())
     }
 
-    /// Takes up a change that is being applied, before its files are compared.
+    /// Takes up a change that is being applied, before its files are compared: it may turn cuts on or off, which
+    /// decides how they are treated. Then it finds the files that have to be placed although this host takes cuts of
+    /// them.
     pub(in crate::engine) fn cuts_follow_entry(
         &mut self,
         change: &Change,
@@ -263,13 +299,11 @@ impl Engine {
             return Ok(());
         }
         self.step_cuts(CutEvent::ServicesChanged)?;
-        let records = self
-            .index
-            .services()
-            .all()
-            .iter()
-            .filter(|it| it.cut_turn().is_some() && self.writers.is_own(&it.directory));
-        let directories: Vec<_> = records.map(|it| it.directory.clone()).collect();
+        let records =
+            self.index.services().all().iter().filter(|record| {
+                record.cut_turn().is_some() && self.writers.is_own(&record.directory)
+            });
+        let directories: Vec<_> = records.map(|record| record.directory.clone()).collect();
         // The change that turns cuts on can also have the last single files of this disk, which may have changed since.
         let begins_cuts = change.ops.iter().any(turns_cuts_on);
         for touch in touched {
@@ -277,13 +311,16 @@ impl Engine {
                 .path
                 .iter()
                 .chain(&touch.from)
-                .filter(|path| directories.iter().any(|it| path.is_within(it)))
+                .filter(|path| directories.iter().any(|directory| path.is_within(directory)))
             {
                 if let Some(Op::Cut(_)) = change.ops.get(touch.op) {
+                    // The version came from this disk, and supersedes one that waited to be placed.
                     self.cuts.to_place.remove(&touch.id);
                 } else if begins_cuts && change.ops.get(touch.op).is_some_and(is_from_disk) {
+                    // Placing it would overwrite what the service has done since.
                     self.mark_uneven(path.clone());
                 } else {
+                    // A client has written it. The mark lets the next cut correct the log if it cannot be placed.
                     self.cuts.to_place.insert(touch.id, self.clock.now_ms);
                     self.mark_for_cut(path.clone(), Suspicion::Unknown);
                 }
@@ -292,14 +329,16 @@ impl Engine {
         Ok(())
     }
 
-    /// Forgets the exceptions that are placed, or cannot be.
+    /// Stops waiting for the files that are placed, or cannot be, so that cuts go on.
     pub(super) fn end_placing_among_cuts(&mut self) {
+        // Nothing is placed while the log is replayed, so that time must not count.
         if self.cuts.to_place.is_empty() || !self.is_live() {
             return;
         }
         let inbound = &self.inbound;
         let now_ms = self.clock.now_ms;
         self.cuts.to_place.retain(|file, since_ms| {
+            // Nor does the time count in which a file is not stuck, or only waits for its content.
             if let None | Some(WaitReason::Content(_)) = inbound.stuck.get(*file) {
                 *since_ms = now_ms;
             }

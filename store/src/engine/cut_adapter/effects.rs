@@ -1,4 +1,9 @@
-//! Carries out the effects of cuts.
+//! Carries out what the state machine of cuts asks for. Each variant of [`CutEffect`] says why it is needed.
+//!
+//! The larger part is the change between two ways to replicate a directory. With cuts, a path that may have changed
+//! only gets a *mark* for the next cut, and rows are written when the log has that cut. Without them, each row is
+//! compared and sent singly. No change may get lost between the two, and none may conflict with its own earlier
+//! version.
 
 use std::collections::BTreeSet;
 
@@ -27,13 +32,16 @@ impl Engine {
                 let ring = self.bell.ringer();
                 self.in_background(move || {
                     (work.0)();
+                    // This wakes the engine. The service may be paused until it takes the result.
                     ring();
                 });
             }
+            // Removing large copies would hold up the engine, which has to renew locks.
             CutEffect::Discard(litter) => drop(self.in_background(|| drop(litter))),
             CutEffect::MakeRoom(bytes) => self.disk.history.make_room(bytes),
             CutEffect::AskForRoom => self.ask_for_room_ahead()?,
             CutEffect::LogFailure(directory, why) => {
+                // Attempts can fail many times a second.
                 if self.may_log() {
                     log::info!("event=cut_failed directory=\"{directory}\" reason={why}");
                 }
@@ -44,6 +52,7 @@ impl Engine {
             CutEffect::Ended { directory, uneven } => self.take_back(&directory, uneven)?,
             CutEffect::TakeAsEdit(id) => self.take_as_edit(id)?,
             CutEffect::Surveyed(path) => {
+                // The survey finds out anew whether the path can be replicated, and a cut takes open files too.
                 self.sightings.left_out.remove(&path);
                 self.sightings.open_for_writing.remove(&path);
             }
@@ -57,6 +66,7 @@ impl Engine {
             CutEffect::DropRows(id) => self.drop_rows_from(id)?,
             CutEffect::CancelPlacing(file) => self.inbound.unplaced.remove(file),
             CutEffect::WriteRow(path, seen) => {
+                // A row needs the row of its directory. Without that, the next cut looks at the path again.
                 if !self.base_row_on_log(&path, Some(*seen))? {
                     self.mark_for_cut(path, CutMark::TREE);
                 }
@@ -65,6 +75,7 @@ impl Engine {
         Ok(())
     }
 
+    /// Offers the files of a cut to the peers. Its steps are proposed when a majority holds them all.
     fn offer_cut(&mut self, cut: SealedCut) {
         let peers = self.peers();
         let quorum = self.quorum();
@@ -85,17 +96,21 @@ impl Engine {
         });
     }
 
-    /// Makes marks of all work that is pending in a directory whose cuts have begun.
+    /// Makes marks of all work that is pending in a directory whose cuts have begun. Its events have come already, so
+    /// the first cut would otherwise miss those changes.
     fn hand_over_to_cuts(&mut self, directory: &RelPath) -> Result<(), Fatal> {
         self.tell_watcher_services();
+        // A flush that waits for single files has to wait for a cut now.
         self.clients.barriers.flushes.begin_again_at(directory);
         for id in self.unsent_rows() {
             if let Some((row, path)) = self.row(id)?.zip(self.path_of_row(id)?)
                 && self.divert_row(id, &row)?
             {
+                // The row may have the file's present times, although the log lacks its bytes.
                 self.mark_for_cut(path, Suspicion::Written);
             }
         }
+        // Files that could not be replicated or are still open may have no row. Marks outside of cuts have no effect.
         let left_out = self.sightings.left_out.iter().map(|(path, _)| path);
         for path in left_out.chain(&self.sightings.open_for_writing).cloned().collect::<Vec<_>>() {
             self.mark_for_cut(path, CutMark::TREE);
@@ -104,16 +119,22 @@ impl Engine {
     }
 
     /// Replicates a directory file by file again. A walk finds what has changed since the last cut.
+    ///
+    /// The walk compares the disk with the rows. At the `uneven` paths the rows differ from the log, which it would not
+    /// notice.
     fn take_back(&mut self, directory: &RelPath, uneven: BTreeSet<RelPath>) -> Result<(), Fatal> {
         self.tell_watcher_services();
         self.ask_watch(WatchRequest::Rescan(directory.clone()));
         self.clients.barriers.flushes.begin_again_at(directory);
+        // Only while this host is the writer is its disk newer than the log. Otherwise the usual comparison decides.
         if self.writers.is_own(directory) {
             uneven.iter().try_for_each(|path| self.take_as_edit_of_log(path))?;
         }
+        // After a rename, the row at a path and the row of the log's file there are different ones.
         for path in uneven {
             let file = self.index.resolve(&path)?;
-            let rows = [self.resolve_local(&path)?, file.map_or(Ok(None), |it| self.row_of(it))?];
+            let rows =
+                [self.resolve_local(&path)?, file.map_or(Ok(None), |file| self.row_of(file))?];
             rows.into_iter().flatten().try_for_each(|id| self.settle(id))?;
             if let Some(file) = file {
                 self.inbound.unplaced.insert(file);
@@ -122,25 +143,26 @@ impl Engine {
         Ok(())
     }
 
-    /// The log's version at a path came from this disk, although its row does not say so. Without that base, the file would
-    /// conflict with its own former version.
+    /// Makes the file at a path count as an edit of the log's version. That version came from this disk, although the
+    /// row does not say so. Without it as the base, the file would conflict with its own former version.
     fn take_as_edit_of_log(&mut self, path: &RelPath) -> Result<(), Fatal> {
         let mut seen = self.rows().at_path(path)?.and_then(|(_, row)| row.seen);
         if seen.is_none()
             && let Found::Present(stat) = self.disk.folder.look(path)
             && stat.kind != Kind::Special
         {
-            // Without its change time, the walk reads its attributes.
+            // The file has no row yet. With a wrong change time, the walk finds it changed and reads its attributes.
             seen = Some(self.seen(Stat { ctime: Time::default(), ..stat }, None, None));
         }
+        // The row's hash may be outdated, so the file is read again.
         if let Some(seen) = &mut seen {
             seen.body = None;
         }
         self.base_row_on_log(path, seen).map(drop)
     }
 
-    /// Writes the row at a path, so that any difference between `seen` and the log is an edit. Returns false if its
-    /// directory has no row.
+    /// Writes the row at a path with the log's version as its base, so that any difference between `seen` and the log
+    /// is an edit. Returns false if its directory has no row.
     fn base_row_on_log(&mut self, path: &RelPath, seen: Option<Seen>) -> Result<bool, Fatal> {
         let Some((above, name)) = path.split() else { return Ok(true) };
         let Some(parent) = self.resolve_local(&above)? else { return Ok(false) };
@@ -149,19 +171,23 @@ impl Engine {
         if let Some(file) = self.index.resolve(path)?
             && let Some(agreed) = self.agreed(file)?
         {
+            // A file of the log is the base of one row only. After a rename, the row at its former path still has it.
             if let Some(other) = self.row_of(file)?.filter(|other| *other != id)
                 && let Some(row) = self.row(other)?
             {
                 self.set_row(other, Some(&Placed { base: None, ..row }))?;
             }
+            // What this disk has counts, so the file is not replaced as one that a power outage may have damaged.
             self.lifecycle.suspects.remove(&file);
             base = Some(Base { id: file, view: agreed.view, version: agreed.version });
         }
+        // Pending work was about the row's former state.
         self.forget_local(id);
         self.pending.end_missing(id);
         let row = Placed { parent, name, seen, base, hold: None };
         self.rules_moved(&row);
         self.note_long_lists(id, &row);
+        // If neither the disk nor the log has the path, the row goes.
         self.set_row(id, (row.seen.is_some() || row.base.is_some()).then_some(&row))?;
         Ok(true)
     }

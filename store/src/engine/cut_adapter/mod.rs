@@ -1,7 +1,10 @@
 //! Connects the state machine of [`cuts`](super::cuts) with the engine. It decides nothing about a cut.
 //!
-//! `view` answers what the machine reads, `effects` carries out what it asks for, and `diverting` turns the engine's own
-//! work in a directory with cuts into marks.
+//! The machine does not know the engine, so that it can be tested alone. This file hands it the engine's events.
+//!
+//! - `view`: answers what the machine reads.
+//! - `effects`: carries out what it asks for.
+//! - `diverting`: turns the engine's own work in a directory with cuts into *marks*, the paths that the next cut looks at.
 
 mod diverting;
 mod effects;
@@ -21,7 +24,8 @@ use crate::engine::gates::Activity;
 use crate::engine::state::Engine;
 
 impl Engine {
-    /// Hands an event to the cuts, and carries out its effects.
+    /// Hands an event to the cuts, and carries out its effects. They come one at a time, because the machine's later
+    /// work reads what earlier effects have changed.
     pub(super) fn step_cuts(&mut self, event: CutEvent<'_>) -> Result<(), Fatal> {
         let mut agenda = self.with_cuts(|cuts, view| cuts.step(event, view))?;
         while let Some(effect) = self.with_cuts(|cuts, view| cuts.next_effect(&mut agenda, view))? {
@@ -30,7 +34,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Nothing that the view answers depends on the cuts, so it does not miss them meanwhile.
+    /// Takes the machine out of the engine, so that it can borrow the engine as its view. Nothing that the view answers
+    /// depends on the machine, so it is not missed meanwhile.
     fn with_cuts<T>(&mut self, work: impl FnOnce(&mut Cuts, &mut Self) -> T) -> T {
         let mut cuts = std::mem::take(&mut self.cuts);
         let result = work(&mut cuts, self);
@@ -40,11 +45,13 @@ impl Engine {
 
     /// Takes the next steps for all services.
     pub(super) fn cuts_pass(&mut self) -> Result<(), Fatal> {
+        // No attempt begins while files wait to be placed in a directory with cuts.
         self.end_placing_among_cuts();
         self.step_cuts(CutEvent::Pass)
     }
 
-    /// Whether a part of a cut can be proposed now.
+    /// Whether a part of a cut can be proposed now: a majority holds its files, no other proposal is in flight, the log
+    /// is replayed, and no halt forbids it.
     pub(super) fn has_cut_to_propose(&self) -> bool {
         self.cuts.sending.has_part_ready()
             && self.outbound.in_flight.is_none()
@@ -54,6 +61,7 @@ impl Engine {
 
     /// The next entry of a cut, if one can be proposed now.
     pub(super) fn draft_cut(&mut self) -> Result<Option<CutEntry>, Fatal> {
+        // This ends the cuts that were spoiled while a proposal was in flight, so that new attempts can begin.
         self.step_cuts(CutEvent::BeforePart)?;
         if !self.has_cut_to_propose() {
             return Ok(None);
@@ -62,7 +70,7 @@ impl Engine {
         Ok(self.cuts.sending.next_entry(&quorum))
     }
 
-    /// Follows a change of this node.
+    /// Tells the cuts what became of their parts in a change of this node. Only that moves a cut on to its next part.
     pub(super) fn cut_parts_applied(
         &mut self,
         change: &Change,
@@ -76,13 +84,14 @@ impl Engine {
         Ok(())
     }
 
-    /// Gives up all cuts, because a proposal of this node was decided without a known outcome.
+    /// Gives up all cuts on their way, because a proposal of this node was decided without a known outcome. It is then
+    /// unknown which parts the log has, so the next attempt compares everything again.
     pub(super) fn give_up_sent_cuts(&mut self) {
         self.cuts.give_up_sending().into_iter().for_each(|ticket| self.end_ticket(ticket));
     }
 
-    /// The problem of a rule `open=skip` that cuts override: one that covers a service or names a path in it, or that has
-    /// matched an open file of a cut.
+    /// The alarm for a rule `open=skip` that cuts override. The rule promises that other hosts see no unfinished files,
+    /// but a cut without its open files would be a state that never existed.
     pub(super) fn overridden_rule_alarm(&self) -> Option<Alarm> {
         let rules = self.index.rules();
         let skip = Assignment::Open(OpenFiles::Skip);
@@ -91,12 +100,14 @@ impl Engine {
                 rules.policy(path.as_bytes(), is_directory).open == OpenFiles::Skip
             })
         };
+        // A pattern cannot be tried on all possible paths. So these are tried: the paths that such rules name, an open
+        // file that a cut has really carried, and the directory itself. Each may be a file or a directory.
         let is_overridden = |directory: &&RelPath| {
             let named = rules
                 .all()
                 .iter()
-                .filter(|it| it.assignment == skip)
-                .filter_map(|it| it.pattern.path());
+                .filter(|rule| rule.assignment == skip)
+                .filter_map(|rule| rule.pattern.path());
             let carried = self.cuts.unskipped(directory).cloned();
             let mut paths = named.chain(carried).chain([(*directory).clone()]);
             paths.any(|path| path.is_within(directory) && is_skipped(&path))

@@ -1,4 +1,7 @@
-//! What the cuts read of the engine.
+//! Answers what the state machine of cuts reads of the engine. That machine does not know the engine, so that it can be
+//! tested alone.
+//!
+//! It is taken out of the engine while it reads, so nothing here may use `self.cuts`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -37,10 +40,12 @@ impl CutView for Engine {
         self.wall_now_ms()
     }
 
-    fn holds(&self, condition: Condition<'_>) -> bool {
+    fn meets(&self, condition: Condition<'_>) -> bool {
         match condition {
             Condition::Live => self.is_live(),
             Condition::MaySend => {
+                // Before the first scan, changes from the time without a daemon are unknown. And without the text of all
+                // ignore rules, a cut could carry files that have to stay on this host.
                 self.has_scanned() && self.may(Activity::Flush) && !self.misses_rules()
             }
             Condition::Adopting => self.lifecycle.adoption.is_some(),
@@ -51,6 +56,8 @@ impl CutView for Engine {
             Condition::Proposing => self.outbound.in_flight.is_some(),
             Condition::Writes(directory) => self.writers.is_own(directory),
             Condition::HasAllOf(directory) => {
+                // A cut makes the log equal to the disk. So no file may be missing, or be suspected of damage by a power
+                // outage: the first cut would spread that to all hosts.
                 self.has_scanned()
                     && self.lifecycle.suspects.is_empty()
                     && self.lags.has_all_files_of(directory)
@@ -81,6 +88,8 @@ impl CutView for Engine {
     }
 
     fn unsent_rows(&self) -> Vec<LocalId> {
+        // A row whose snapshot (a copy of a busy file) is no longer on offer may have no pending work, and yet be
+        // unsent.
         self.pending.ids().chain(self.contents.snapshots.ended()).collect()
     }
 
@@ -114,7 +123,9 @@ impl CutView for Engine {
 
     fn read_entry(
         &mut self,
-        (dir, name, stat): (&Dir, &Name, &Stat),
+        dir: &Dir,
+        name: &Name,
+        stat: &Stat,
         body: Option<Body>,
         known: Option<&Seen>,
     ) -> Result<Result<Seen, Obstacle>, Fatal> {
@@ -124,9 +135,13 @@ impl CutView for Engine {
             Err(AttributesUnknown::Failed(_)) => return Ok(Err(Obstacle::Unreadable)),
         };
         let mut seen = self.seen(*stat, body, known).with(Some(read.attached));
+        // Where this host lacks an account, a number stands in for its name. A new entry takes that meaning over from
+        // its directory.
         if known.is_none() {
             self.inherit_at(dir.path(), &mut seen)?;
         }
+        // A cut cannot leave an entry for later. Rather than send it with an unknown owner or outdated attributes, the
+        // attempt fails.
         Ok(if seen.lacks_names() || read.is_denied { Err(Obstacle::Unreadable) } else { Ok(seen) })
     }
 

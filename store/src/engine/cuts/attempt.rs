@@ -1,4 +1,11 @@
-//! Leads an attempt to take a cut from one [`Phase`] to the next.
+//! Leads an attempt to take a cut from one [`Phase`] to the next, and handles its failure.
+//!
+//! An attempt asks the watcher for the *marks* (the paths that may have changed), *surveys* them into a *draft* of
+//! differences from the log, and *secures* (copies) the changed bytes. It does so while the service runs, to keep the
+//! pause short, and again for the rest while the supervisor keeps the service paused. Then the draft is sent as a cut.
+//!
+//! After its turn has ended, a service is *at rest*: it has no processes to pause. The second survey then runs without a
+//! pause, and counts only if the watcher confirms that nothing has changed meanwhile.
 
 use pickbox_fs::Whereabouts;
 use pickbox_types::cuts::marks::{CutMark, Suspicion};
@@ -20,14 +27,20 @@ use crate::contents::staging::LEFT_BYTES;
 use crate::engine::fatal::Fatal;
 use crate::securing::{Obstacle, Secured};
 
-/// How long files are copied whole after one has spoiled a cut.
+/// How long all files are copied whole after one that was not has changed after the pause, and so spoiled its cut.
 const CAREFUL_MS: u64 = 300_000;
-/// Databases are held still for a pause that does not come only so long after their copy.
+/// An SQLite database that was copied early is kept still by locks, which hold up its commits or checkpoints. They are
+/// released if the pause has not begun so long after the copy.
 const STILL_MS: u64 = 500;
 
 impl Step<'_> {
+    /// Whether the log has no running turn of the service.
     pub(super) fn has_turn_ended(&self, service: &ServiceCuts) -> bool {
-        self.view.index().services().at(&service.directory).is_none_or(|it| it.running().is_none())
+        self.view
+            .index()
+            .services()
+            .at(&service.directory)
+            .is_none_or(|record| record.running().is_none())
     }
 
     /// Takes all steps that need no further event.
@@ -39,7 +52,9 @@ impl Step<'_> {
         Ok(())
     }
 
+    /// Takes one step of the attempt, or begins one.
     fn step_cut(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
+        // An attempt relies either on a pause or on the service having ended, so it cannot survive a change of that.
         let is_outdated =
             self.has_turn_ended(service) != service.is_at_rest() || !self.may_cut(service);
         let Some(attempt) = &mut service.attempt else { return self.begin_attempt(service) };
@@ -47,8 +62,11 @@ impl Step<'_> {
             attempt.stillness.clear();
         }
         match &attempt.phase {
+            // The next five phases follow the pause. Their draft is a state that existed, so they ignore `is_outdated`.
             Phase::Sending => return self.follow_sending(service),
             Phase::Announcing(until_ms) => {
+                // No node renews locks while it applies a large cut. An old supervisor never lengthens its lock, so
+                // the wait has a limit.
                 if self.now_ms >= *until_ms || self.do_locks_outlast(service) {
                     service.enter(Phase::Sealing(Sealing::default()));
                 }
@@ -62,6 +80,7 @@ impl Step<'_> {
                 }
             }
             _ if is_outdated => return Err(Interruption::Circumstances),
+            // The watcher's answer moves these on, in `take_marks`.
             Phase::Marking(_) | Phase::Confirming(_) => {}
             Phase::Surveying => self.then(&service.directory, Task::Survey(PATHS_PER_PASS)),
             Phase::Securing(job) => {
@@ -69,6 +88,7 @@ impl Step<'_> {
                     let was_long = result.was_long;
                     attempt.prepared_ms = self.now_ms;
                     take_job(service, result)?;
+                    // Much may have changed during a long job. A further round keeps that work out of the pause.
                     if was_long {
                         self.ask_for_marks(service, Phase::Marking);
                     } else {
@@ -77,7 +97,8 @@ impl Step<'_> {
                 }
             }
             Phase::Prepared if attempt.is_at_rest => {
-                // The end of a stillness can raise an event, which would count as a change.
+                // There is nothing to pause. The databases are released before the last survey.
+                // Releasing them can raise an event, which would later count as a change.
                 attempt.stillness.clear();
                 attempt.may_cover = self.cuts.count;
                 self.begin_pause(service);
@@ -97,29 +118,37 @@ impl Step<'_> {
         Ok(())
     }
 
+    /// Waits for a message of the supervisor. Its silence is a failure only while it keeps renewing its lock: otherwise
+    /// it is dead or cut off, and the turn will end anyway.
     fn await_supervisor(&self, service: &mut ServiceCuts) -> Result<(), Interruption> {
         let lock = self.view.index().locks().get(service.token);
-        if lock.is_some_and(|it| service.supervisor.is_overdue(self.now_ms, it.renewed)) {
+        if lock.is_some_and(|lock| service.supervisor.is_overdue(self.now_ms, lock.renewed)) {
             Err(Interruption::NoPause)
         } else {
             Ok(())
         }
     }
 
-    /// Whether the disk can be compared with the log.
+    /// Whether the disk can be compared with the log, and the difference sent as a cut.
     fn may_cut(&self, service: &ServiceCuts) -> bool {
-        self.view.holds(Condition::MaySend)
-            && self.cuts.to_place.is_empty()
-            && !service.switch.is_under_way()
+        // A cut would undo a client's write or a scrub's repair that is not in the folder yet.
+        let awaits_placing = !self.cuts.to_place.is_empty();
+        // Cuts are being turned on or off, so the log may not take one.
+        let is_switching = service.switch.is_under_way();
+        self.view.meets(Condition::MaySend) && !awaits_placing && !is_switching
     }
 
+    /// Begins an attempt if cuts are on, and one is needed, due and possible.
     fn begin_attempt(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
+        // A late write raises no event, so only these marks bring an attempt for it.
         self.mark_due_doubts(service)?;
         let Some(directory) = self.cuts.directories.get_mut(&service.directory) else {
             return Ok(());
         };
+        // It belongs to an earlier attempt.
         directory.send_failure = None;
         let now_ms = self.now_ms;
+        // Attempts are spaced so that the service runs most of the time. A waiting flush shortens the interval.
         let due_ms = service.pace.next_ms(directory.is_urgent());
         if now_ms < due_ms
             || !self.cuts.has_changes_to_cut(service)
@@ -133,6 +162,7 @@ impl Step<'_> {
             return self.await_supervisor(service);
         }
         service.attempt = Some(Attempt::new(self.cuts.next_number(), now_ms, is_at_rest));
+        // The supervisor replies to this answer with a fresh list of the open files, for which `Phase::Asking` waits.
         service.supervisor.let_run();
         if is_at_rest {
             service.supervisor.set_open(OpenFiles::new());
@@ -141,7 +171,9 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Whether the directory above a service's is still on its way to the log. It may be what keeps the files private.
+    /// Whether the directory above a service's is still on its way to the log. The cut waits for it, because its
+    /// permissions may be what keeps the files private. If the service's directory is not on the disk, nothing is
+    /// exposed.
     fn lacks_parent(&self, directory: &RelPath) -> Result<bool, Fatal> {
         let Some((parent, _)) = directory.split() else { return Ok(false) };
         let file = self
@@ -149,11 +181,11 @@ impl Step<'_> {
             .rows()
             .resolve(&parent)?
             .map_or(Ok(None), |id| self.view.rows().file_of(id))?;
-        Ok((file.is_none() || file != self.view.index().resolve(&parent)?)
-            && self.view.folder().look(directory).surely_exists())
+        let is_parent_logged = file.is_some() && file == self.view.index().resolve(&parent)?;
+        Ok(!is_parent_logged && self.view.folder().look(directory).surely_exists())
     }
 
-    /// Asks the watcher for the marks of all that has happened so far.
+    /// Asks the watcher for the marks of all that has happened so far, and waits in `phase` for its answer.
     pub(super) fn ask_for_marks(&mut self, service: &mut ServiceCuts, phase: fn(u64) -> Phase) {
         let number = self.cuts.next_number();
         let ask = WatchRequest::FlushService(Question::Cut(number), service.directory.clone());
@@ -161,7 +193,7 @@ impl Step<'_> {
         service.enter(phase(number));
     }
 
-    /// The watcher has answered the question with this number.
+    /// Goes on with the attempt that waits for the watcher's answer to the question with this number, if one still does.
     pub(super) fn take_marks(&mut self, number: u64) -> Result<(), Fatal> {
         let Some(directory) = self.cuts.asker_of(number).cloned() else { return Ok(()) };
         self.with_service(&directory, |step, service| {
@@ -174,11 +206,14 @@ impl Step<'_> {
         })
     }
 
+    /// Collects the paths that the survey has to look at.
     fn begin_survey(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
+        // The second survey of a pause takes only some marks, and leaves all of them for the next cut too.
         if service.only_adds() {
             service.enter(Phase::Surveying);
             return self.mark_late_files(service);
         }
+        // Writes through mappings and queued writes raise no events, so the watcher's marks are not enough.
         self.mark_open_files(service)?;
         self.mark_doubts(service)?;
         let is_paused = service.is_paused();
@@ -186,17 +221,23 @@ impl Step<'_> {
         let marked_ms = self
             .cuts
             .directory_of(&service.directory)
-            .and_then(|it| it.hand_marks_to(&mut draft.unsurveyed));
+            .and_then(|directory| directory.hand_marks_to(&mut draft.unsurveyed));
         draft.since_ms = draft.since_ms.or(marked_ms);
         if is_paused {
+            // The survey in the pause finds anew which files have changed since their early copy.
             habits.restless.clear();
         }
+        // An entry of an earlier survey can be outdated although it has no new mark.
         for (path, entry) in &draft.entries {
-            if entry.as_ref().is_some_and(|it| {
-                let ino = &it.seen.stat.ino;
-                let is_unread = it.secured().is_none() && draft.doubted.contains(ino);
-                is_paused && it.is_in_doubt() || is_unread || supervisor.open.contains_key(ino)
-            }) {
+            let Some(entry) = entry else { continue };
+            let ino = &entry.seen.stat.ino;
+            // Its early copy is missing or cannot be trusted, and the pause is the last chance.
+            let needs_copy_in_pause = is_paused && entry.is_in_doubt();
+            // It has to be reread, and a rename of its directory may have sent its mark to the wrong path.
+            let is_unread = entry.secured().is_none() && draft.doubted.contains(ino);
+            // An open file can change without an event.
+            let is_open = supervisor.open.contains_key(ino);
+            if needs_copy_in_pause || is_unread || is_open {
                 draft.unsurveyed.insert(path.clone(), Suspicion::Unknown);
             }
         }
@@ -204,13 +245,14 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// The last job before the pause, or the one in it, is done.
+    /// Goes on after the last job before the pause, or after a job in the pause.
     pub(super) fn draft_is_secured(
         &mut self,
         service: &mut ServiceCuts,
     ) -> Result<(), Interruption> {
         if !service.is_paused() {
-            // An idle service is not paused.
+            // A service whose directory equals the log is not paused for nothing.
+
             if self.differs_from_log(service)? {
                 service.enter(Phase::Prepared);
             } else {
@@ -220,21 +262,27 @@ impl Step<'_> {
         }
         if let Some(attempt) = &mut service.attempt {
             attempt.stillness.clear();
+            // The cut bears the time of its pause, so that a restore to a time has no later writes.
             attempt.paused_wall_ms = Some(self.view.wall_ms());
+            // Commits that waited for an early copy count like a pause when the next attempt is scheduled. The
+            // length of the attempt bounds that time, since the folder's clock can jump.
             let waited = attempt
                 .commits_wait_since
                 .take()
                 .map(|since| self.view.folder().root().wall().saturating_sub(since));
-            let waited_ms = waited.and_then(|it| u64::try_from(it.as_millis()).ok()).unwrap_or(0);
+            let waited_ms =
+                waited.and_then(|time| u64::try_from(time.as_millis()).ok()).unwrap_or(0);
             service
                 .pace
                 .held_up(waited_ms.min(self.now_ms - attempt.began_ms) * 1_000, self.now_ms);
         }
         if service.is_at_rest() {
             self.ask_for_marks(service, Phase::Confirming);
-        } else if let Some(attempt) = service.attempt.as_mut().filter(|it| !it.only_adds)
+        } else if let Some(attempt) = service.attempt.as_mut().filter(|attempt| !attempt.only_adds)
             && has_commits(&service.draft)
         {
+            // A process outside the service is not paused. It may have written a file after the survey, and committed a
+            // row for it before the database was copied. A second survey adds such files.
             attempt.only_adds = true;
             self.ask_for_marks(service, Phase::Marking);
         } else {
@@ -244,25 +292,31 @@ impl Step<'_> {
         Ok(())
     }
 
+    /// Decides on a draft that no pause has protected, now that the watcher has reported all changes since its survey.
     fn confirm_draft(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
         let Some(directory) = self.cuts.directories.get(&service.directory) else { return Ok(()) };
         match (service.is_paused(), directory.marked_ms.is_some()) {
+            // The service is at rest. If another process has changed a path since the survey, the draft may mix moments.
             (true, _) => match self.changed_since_survey(&service.draft, directory.marks())? {
                 Some(path) => return Err(Interruption::File(path, Obstacle::Changed)),
                 None => self.end_pause(service)?,
             },
-            // A file may have been renamed before the survey reached it.
+            // The survey found no change, but there are new marks. A file may have been renamed before the survey
+            // reached it, so a flush needs a pause after all.
             (false, true) if directory.is_urgent() => service.enter(Phase::Prepared),
+            // The log needs nothing, so only the rows are updated. New marks wait for the next attempt.
             (false, _) => self.land_draft(service),
         }
         Ok(())
     }
 
-    /// From now on the directory stands still.
+    /// Begins the survey that counts. From now on the directory stands still.
     pub(super) fn begin_pause(&mut self, service: &mut ServiceCuts) {
         let has_doubts = service.has_doubts_for_flush();
         if let Some(attempt) = &mut service.attempt {
             attempt.is_paused = true;
+            // The pause also has all writes from before the flushes that came during the preparation. But if those need
+            // files reread, they wait for the next attempt, since that is done only at its start.
             if !has_doubts {
                 attempt.covers = attempt.may_cover;
             }
@@ -270,8 +324,9 @@ impl Step<'_> {
         self.ask_for_marks(service, Phase::Marking);
     }
 
-    /// The directory stood still until the draft was secured.
+    /// Goes on with a draft for which the directory stood still until all of it was secured.
     pub(super) fn end_pause(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
+        // If the folder was moved, deleted or covered by a mount, the draft may not be what the service sees.
         if self.view.folder().whereabouts() != Whereabouts::Here {
             return Err(Interruption::Circumstances);
         }
@@ -281,15 +336,20 @@ impl Step<'_> {
         self.finish_draft(service)
     }
 
+    /// Ends the attempt if its cut was given up. Otherwise it keeps the status right on whether the cut waits for room.
     fn follow_sending(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
-        match self.cuts.directory_of(&service.directory).and_then(|it| it.send_failure.take()) {
+        match self
+            .cuts
+            .directory_of(&service.directory)
+            .and_then(|directory| directory.send_failure.take())
+        {
             Some(SendFailure::File(path)) => {
                 return Err(Interruption::File(path, Obstacle::Changed));
             }
             Some(SendFailure::Log) => return Err(Interruption::Log),
             None => {}
         }
-        let files = service.attempt.iter().flat_map(|it| it.largest.clone());
+        let files = service.attempt.iter().flat_map(|attempt| attempt.largest.clone());
         if self.cut_lacks_room(&service.directory) {
             service.trouble = Some(Trouble { kind: CutTrouble::NoRoom, files: files.collect() });
         } else if service.lacks_room() {
@@ -298,7 +358,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Ends the attempt if a step of it was interrupted.
+    /// Ends the attempt if a step of it was interrupted. The draft stays, so that the next attempt has less to do.
     pub(super) fn end_interrupted(
         &mut self,
         service: &mut ServiceCuts,
@@ -307,26 +367,31 @@ impl Step<'_> {
         let Err(why) = result else { return Ok(()) };
         let now_ms = self.now_ms;
         self.effect(CutEffect::LogFailure(service.directory.clone(), format!("{why:?}")));
-        // Peers may still read the copies of a cut that was being sent, so those are not used again.
+        // Peers may still read the copies of a cut that was being sent, so those are not used again. Nor is a copy that
+        // still needs work after the pause, such as applying a write-ahead log: it is valid only with that pause.
         let is_late = matches!(service.phase(), Some(Phase::Finishing(_) | Phase::Sending));
-        service.draft.unsecure(|it: &Secured| is_late || it.is_unfinished());
-        // Without an attempt, it is the supervisor that has failed all flushes.
+        service.draft.unsecure(|secured: &Secured| is_late || secured.is_unfinished());
+        // Without an attempt, it is the supervisor's silence that has failed, and that concerns all flushes so far.
         let (largest, covers) = service
             .end_attempt()
-            .map_or((Vec::new(), self.cuts.count), |it| (it.largest, it.covers));
+            .map_or((Vec::new(), self.cuts.count), |attempt| (attempt.largest, attempt.covers));
         let (kind, files) = match why {
             Interruption::Fatal(error) => return Err(error),
             Interruption::Circumstances => return Ok(()),
             Interruption::File(path, Obstacle::NoRoom(bytes)) => {
+                // This does not count towards failing cuts, because a full disk would hinder single files too.
                 self.effect(CutEffect::MakeRoom(bytes.saturating_add(LEFT_BYTES)));
-                // The next attempt then fails before its pause.
+                // With all files copied early, the next attempt runs out of room before it has paused the service.
                 service.habits.restless.clear();
+                // This frees the room of the copies.
                 service.draft.unsecure(|_| true);
                 service.trouble = Some(Trouble { kind: CutTrouble::NoRoom, files: vec![path] });
                 service.pace.delay(now_ms);
                 return Ok(());
             }
             Interruption::File(path, Obstacle::Changed) => {
+                // The file changed after the pause, so it was not copied whole in it. Otherwise the service was
+                // paused, and only another process can have changed it.
                 if is_late {
                     service.habits.careful_until_ms = now_ms + CAREFUL_MS;
                 }
@@ -339,6 +404,7 @@ impl Step<'_> {
             Interruption::TooSlow => (CutTrouble::TooSlow, largest),
             Interruption::NoPause => (CutTrouble::NoPause, largest),
             Interruption::Log => {
+                // It is unknown where the log differs from what the draft assumed, so everything is compared again.
                 self.mark(service.directory.clone(), CutMark::TREE);
                 (CutTrouble::Unreadable, Vec::new())
             }

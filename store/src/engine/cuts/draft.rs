@@ -1,6 +1,8 @@
-//! The differences between a service's directory and its rows or the log, as far as they are known.
+//! The *draft* of the next cut: where a service's directory differs from its rows or the log, as far as is known.
 //!
-//! A draft outlasts failed attempts, so that their work is not lost.
+//! A *survey* fills it from the *marks* of the paths that may have changed. A job then *secures* the changed bytes,
+//! usually by a copy. Both run before the service is paused and again in the pause, so the draft has to know which
+//! early copies are still good. It outlasts failed attempts, so that their work is not lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,16 +27,18 @@ pub(super) struct Origin {
 pub(super) enum DraftBytes {
     /// They are those of its origin, or it is no regular file.
     Known,
-    /// They have to be secured. An outdated result may save work.
+    /// They have to be secured. An outdated copy is kept, since updating it is quicker than making a new one.
     Wanted(Option<Secured>),
+    /// A job has secured them.
     Secured(Secured),
 }
 
 /// A file, directory or symlink on the disk.
 #[derive(Debug)]
 pub(super) struct DraftEntry {
-    /// Without the body of a regular file.
+    /// Its metadata, without the content of a regular file.
     pub(super) seen: Seen,
+    /// The log's file whose content it may have. If so, the cut only renames that, or changes its attributes.
     pub(super) origin: Option<Origin>,
     pub(super) bytes: DraftBytes,
     /// Whether the last cut lacked this inode at this path.
@@ -44,22 +48,29 @@ pub(super) struct DraftEntry {
 /// Whether metadata and events exclude that a file was written since it had the `stat` `then`.
 pub(super) fn is_unwritten(then: &Stat, now: &Stat, suspicion: Suspicion) -> bool {
     match suspicion {
+        // Only events about attributes came, and they explain a new change time.
         Suspicion::Attributes => then.same_content_hint(now),
+        // The change time also shows a write after which the modification time was set back.
         Suspicion::Unknown | Suspicion::Closed => then.same_to_ctime(now),
+        // A write can leave all times as they were: within one tick of the clock, or when it was queued.
         Suspicion::Written => false,
     }
 }
 
 impl DraftBytes {
-    /// What is left of it after another mark of its file.
+    /// What is still known of the bytes after their file was marked again.
+    ///
+    /// A copy stays good only if the file was synced before it was read. Without that, a write through a mapping need
+    /// not change the times, so equal times prove nothing.
     pub(super) fn after_mark(self, now: &Stat, suspicion: Suspicion) -> Self {
         match self {
-            Self::Secured(it)
-                if it.trust == Trust::Synced && is_unwritten(&it.stat, now, suspicion) =>
+            Self::Secured(secured)
+                if secured.trust == Trust::Synced
+                    && is_unwritten(&secured.stat, now, suspicion) =>
             {
-                Self::Secured(it)
+                Self::Secured(secured)
             }
-            Self::Secured(it) => Self::Wanted(Some(it)),
+            Self::Secured(secured) => Self::Wanted(Some(secured)),
             Self::Wanted(earlier) => Self::Wanted(earlier),
             Self::Known => Self::Wanted(None),
         }
@@ -79,16 +90,19 @@ impl DraftEntry {
         )
     }
 
-    /// Whether it can have changed since it was secured, although it is closed and has no mark.
+    /// Whether the pause has to look at it again, even if it is closed and has no mark.
     pub(super) fn is_in_doubt(&self) -> bool {
         match &self.bytes {
             DraftBytes::Known => false,
             DraftBytes::Wanted(_) => true,
-            DraftBytes::Secured(it) => {
-                it.trust == Trust::Nothing
-                    || it.has_other_writer
-                    || it.database.is_some()
-                    || !it.stat.same_to_ctime(&self.seen.stat)
+            DraftBytes::Secured(secured) => {
+                let may_hide_write = secured.trust == Trust::Nothing;
+                // An SQLite database is complete only with the journal or write-ahead log that it has in the pause.
+                let needs_side_file = secured.database.is_some();
+                // The metadata and the bytes of the entry are from different states of the file.
+                let changed_before_copy = !secured.stat.same_to_ctime(&self.seen.stat);
+                // A writer outside the service is not in the supervisor's list of open files.
+                may_hide_write || secured.has_other_writer || needs_side_file || changed_before_copy
             }
         }
     }
@@ -97,22 +111,22 @@ impl DraftEntry {
 /// The next cut.
 #[derive(Debug, Default)]
 pub(super) struct CutDraft {
-    /// `None`: the cut has nothing there.
+    /// The paths that differ. `None`: the cut has nothing there.
     pub(super) entries: BTreeMap<RelPath, Option<DraftEntry>>,
     /// The marks of the survey that is under way.
     pub(super) unsurveyed: CutMarks,
-    /// The inodes that have to be read although they look unchanged. Their marks name the paths of their rows, which
-    /// a renamed directory has outdated.
+    /// The inodes that have to be read although they look unchanged, since a write may have landed late. Their marks
+    /// are not enough: those name the paths of their rows, which the rename of a directory outdates.
     pub(super) doubted: BTreeSet<u64>,
     /// The time of its oldest mark.
     pub(super) since_ms: Option<u64>,
-    /// The rules of the ignore files in its new directories.
+    /// The rules of the ignore files in its new directories. They are not in force yet, but apply to this cut.
     pub(super) rules: Ignored,
     /// The former paths of its renamed directories. What was ignored there stays on this host.
     pub(super) renamed: BTreeMap<RelPath, RelPath>,
-    /// The files that have to be sent although the log has their content elsewhere.
+    /// The files that have to be sent although the log has their content elsewhere, because no rename can bring it here.
     pub(super) unmovable: BTreeSet<RelPath>,
-    /// Whether a path changed too quickly for a survey before the pause.
+    /// Whether a path changed too quickly for a survey before the pause. Then even an empty draft needs a pause.
     pub(super) has_gaps: bool,
 }
 
@@ -137,6 +151,7 @@ impl CutDraft {
     /// The names in a directory at or below which it has entries.
     pub(super) fn names_in(&self, directory: &RelPath) -> BTreeSet<Name> {
         let paths = self.entries.range(directory..).map(|(path, _)| path);
+        // The common prefix ends the search, but it also matches siblings, such as `data.old` for `data`.
         let alike = paths.take_while(|path| path.as_bytes().starts_with(directory.as_bytes()));
         let depth = directory.names().count();
         alike
@@ -147,28 +162,28 @@ impl CutDraft {
 
     /// The path that an entry had before a directory above it was renamed.
     pub(super) fn former_path(&self, path: &RelPath) -> Option<RelPath> {
-        let parent = |it: &RelPath| Some(it.split()?.0);
+        let parent = |below: &RelPath| Some(below.split()?.0);
         std::iter::successors(parent(path), parent)
-            .find_map(|it| path.rebased(&it, self.renamed.get(&it)?))
+            .find_map(|above| path.rebased(&above, self.renamed.get(&above)?))
     }
 
-    /// Has the files secured again for which `is_outdated` holds.
+    /// Drops the copies that `is_outdated` selects, so that their files are secured anew.
     pub(super) fn unsecure(&mut self, is_outdated: impl Fn(&Secured) -> bool) {
         for (_, entry) in self.present_mut() {
-            if let DraftBytes::Secured(it) | DraftBytes::Wanted(Some(it)) = &entry.bytes
-                && is_outdated(it)
+            if let DraftBytes::Secured(secured) | DraftBytes::Wanted(Some(secured)) = &entry.bytes
+                && is_outdated(secured)
             {
                 entry.bytes = DraftBytes::Wanted(None);
             }
         }
     }
 
-    /// The size of the secured files for whose bytes `counts` holds.
+    /// The total size of the secured files whose kind of bytes `counts` selects.
     pub(super) fn size_of(&self, counts: impl Fn(&SecuredBytes) -> bool) -> u64 {
         self.present()
-            .filter_map(|(_, it)| it.secured())
-            .filter(|it| counts(&it.bytes))
-            .map(|it| it.stat.size)
+            .filter_map(|(_, entry)| entry.secured())
+            .filter(|secured| counts(&secured.bytes))
+            .map(|secured| secured.stat.size)
             .sum()
     }
 }

@@ -1,8 +1,13 @@
 //! What happens when the cuts of a service keep failing.
 //!
-//! Single files mix moments. That is sound only for one SQLite database beside files that are never overwritten, because
-//! no row then lacks its file. Such a service *falls back* to single files, until it does anything else. Any other one
-//! *stalls*: the log stays at its last cut, and the attempts go on.
+//! The alternative to a cut is to send files one by one. That mixes moments: a standby could get a state that the
+//! service never had. It is sound only for one SQLite database beside files that are never overwritten, such as
+//! uploads. Those files are sent before the database, so no row of it lacks its file, and each file has only one
+//! version that a row can mean.
+//!
+//! Such a service *falls back* to single files for a while, or until it does anything else. Any other service *stalls*:
+//! the log stays at its last cut, and the attempts go on. If that cut gets too old, the log is told, and takeovers wait
+//! for the admin.
 
 use pickbox_types::cuts::{CutTrouble, STALE_CUT_MS};
 use pickbox_types::name::RelPath;
@@ -15,11 +20,12 @@ use super::step::Step;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::transfers::content_of;
 
-/// The pause before a report about a stale cut is repeated.
+/// The interval in which a report about a stale cut is repeated until the log shows it. Its answer is not awaited.
 const REPORT_AGAIN_MS: u64 = 2_000;
 
 impl Step<'_> {
-    /// Cuts keep failing. The last attempt would have satisfied the flushes up to this number.
+    /// Decides what follows now that cuts keep failing. `covers` is the number of the last flush that the failed attempt
+    /// would have satisfied.
     pub(super) fn fall_back_or_stall(
         &mut self,
         service: &mut ServiceCuts,
@@ -32,16 +38,20 @@ impl Step<'_> {
             log::warn!("event=cuts_given_up directory=\"{directory}\" reason={kind:?}");
             service.switch.fall_back(service.pace.fall_back(self.now_ms), database);
         } else {
-            if service.trouble.as_ref().is_none_or(|it| it.kind != kind) {
+            // Each further attempt ends here too, so only a new cause is logged.
+            if service.trouble.as_ref().is_none_or(|known| known.kind != kind) {
                 log::warn!("event=cuts_stalled directory=\"{directory}\" reason={kind:?}");
             }
-            let is_in_vain = match kind {
-                // Without a file it was the log that refused, and the next attempt compares everything again.
+            // A flush fails with the cause instead of waiting, unless the next attempt has good prospects.
+            let is_waiting_in_vain = match kind {
+                // A file stays unreadable. But if none is named, it was the log that refused the cut, and the next
+                // attempt compares everything again.
                 CutTrouble::Unreadable => !trouble.files.is_empty(),
-                // Nothing limits the pause of a service that has ended.
+                // The other causes come from a running service. One that has ended can be read for as long as it takes,
+                // so the last flush of a move keeps waiting.
                 _ => !service.has_ended(),
             };
-            if is_in_vain && let Some(directory) = self.cuts.directory_of(&directory) {
+            if is_waiting_in_vain && let Some(directory) = self.cuts.directory_of(&directory) {
                 directory.refuse_flushes(covers, kind);
             }
         }
@@ -50,44 +60,54 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// The only file that the service overwrites, if that is an SQLite database.
+    /// The SQLite database of a service that may fall back: the draft of the failed cut changes that database, and
+    /// otherwise only adds new files. `None` if single files could give a state that never existed.
     fn sole_database(&self, service: &ServiceCuts) -> Result<Option<RelPath>, Fatal> {
-        let changed = service.draft.present().filter(|(_, it)| it.seen.stat.kind == Kind::File);
-        let changed: Vec<_> = changed.filter(|(_, it)| it.has_new_bytes()).collect();
+        let changed =
+            service.draft.present().filter(|(_, entry)| entry.seen.stat.kind == Kind::File);
+        let changed: Vec<_> = changed.filter(|(_, entry)| entry.has_new_bytes()).collect();
         let Some((database, _)) = changed.iter().find(|(path, _)| self.is_sqlite_file(path)) else {
             return Ok(None);
         };
         for (path, _) in changed.iter().filter(|(path, _)| path != database) {
-            if content_of(self.view.index().record_at(path)?.as_ref()).is_some()
-                || self.is_sqlite_file(path)
-            {
+            // The database could arrive together with the wrong version of this file.
+            let is_overwritten = content_of(self.view.index().record_at(path)?.as_ref()).is_some();
+            // Two databases would be copied at different moments.
+            if is_overwritten || self.is_sqlite_file(path) {
                 return Ok(None);
             }
         }
-        Ok(self.open_beside(service, database)?.is_none().then(|| (*database).clone()))
+        if self.open_beside(service, database)?.is_some() {
+            return Ok(None);
+        }
+        Ok(Some((*database).clone()))
     }
 
+    /// Whether the file at a path begins with SQLite's header. One that cannot be read does not count.
     pub(super) fn is_sqlite_file(&self, path: &RelPath) -> bool {
         let Some((parent, name)) = path.split() else { return false };
         let file = self.view.folder().dir(&parent).and_then(|dir| dir.open_read(&name));
-        file.is_ok_and(|it| it.database_header().is_some())
+        file.is_ok_and(|file| file.database_header().is_some())
     }
 
-    /// A file of the log beside the database that is open for writing. Its writes would be sent late, or not be noticed.
+    /// A file other than the database that the log has, and that is open for writing. It forbids single files, because
+    /// its writes would be sent late, or not be noticed. A new open file, such as an upload, overwrites nothing and is
+    /// allowed.
     fn open_beside(
         &self,
         service: &ServiceCuts,
         database: &RelPath,
     ) -> Result<Option<RelPath>, Fatal> {
+        // The watcher knows the files with write events. The supervisor also knows those that are written without any.
         let written = self.view.open_for_writing().iter();
         let mut paths: Vec<_> =
-            written.filter(|it| it.is_within(&service.directory)).cloned().collect();
+            written.filter(|path| path.is_within(&service.directory)).cloned().collect();
         for ino in service.supervisor.open.keys() {
             paths.extend(self.rows_of_inode(service, *ino)?.into_iter().map(|(_, path)| path));
         }
-        for path in paths.into_iter().filter(|it| it != database) {
-            // A lock file stays empty.
-            let is_empty = self.view.folder().look(&path).is_surely(|it| it.size == 0);
+        for path in paths.into_iter().filter(|path| path != database) {
+            // A lock file is open all the time, but stays empty, so it has no writes to lose.
+            let is_empty = self.view.folder().look(&path).is_surely(|stat| stat.size == 0);
             if !is_empty && content_of(self.view.index().record_at(&path)?.as_ref()).is_some() {
                 return Ok(Some(path));
             }
@@ -95,7 +115,8 @@ impl Step<'_> {
         Ok(None)
     }
 
-    /// A file beside the database whose version in the log is about to be replaced, or that is a further database.
+    /// A file of the service that waits to be sent, and that the fallback cannot carry: it replaces a version in the
+    /// log, or is a second database.
     fn overwritten_beside(
         &mut self,
         service: &ServiceCuts,
@@ -106,7 +127,7 @@ impl Step<'_> {
             else {
                 continue;
             };
-            let Some(seen) = row.seen.filter(|it| it.stat.kind == Kind::File) else { continue };
+            let Some(seen) = row.seen.filter(|seen| seen.stat.kind == Kind::File) else { continue };
             if !path.is_within(&service.directory) || path == *database {
                 continue;
             }
@@ -114,6 +135,7 @@ impl Step<'_> {
                 (Some(Record { body: logged @ Body::File { .. }, .. }), Some(body)) => {
                     logged != body
                 }
+                // The file is not hashed yet, so its time has to tell.
                 (Some(Record { body: Body::File { .. }, attributes, .. }), None) => {
                     attributes.mtime != seen.stat.mtime
                 }
@@ -126,7 +148,8 @@ impl Step<'_> {
         Ok(None)
     }
 
-    /// Ends the fallback of a service that does more than single files can carry.
+    /// Ends the fallback of a service that does more than single files can carry. That it has only added files so far
+    /// does not show that it will stay so.
     pub(super) fn review_fallback(&mut self, service: &mut ServiceCuts) -> Result<(), Fatal> {
         let Some(database) = service.switch.fallback_database(self.now_ms) else {
             return Ok(());
@@ -139,15 +162,19 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Decides which directories send no single files, because they are about to get cuts again. It runs before each draft.
+    /// Decides which directories must send no single files, because they are about to get cuts again. It runs before
+    /// each proposal of single files, so that the overwrite which ends a fallback is itself withheld.
     pub(super) fn review_single_files(&mut self) -> Result<(), Fatal> {
         self.cuts.returning.clear();
-        let without =
-            self.cuts.services.keys().filter(|it| !self.cuts.directories.contains_key(*it));
+        let without = self
+            .cuts
+            .services
+            .keys()
+            .filter(|directory| !self.cuts.directories.contains_key(*directory));
         for directory in without.cloned().collect::<Vec<_>>() {
             self.with_service(&directory, |step, service| {
                 step.review_fallback(service)?;
-                if service.switch.holds_single_files(&step.standing(service)) {
+                if service.switch.withholds_single_files(&step.standing(service)) {
                     step.cuts.returning.push(service.directory.clone());
                 }
                 Ok(())
@@ -156,16 +183,26 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Keeps the log's word on whether the last cut is too old for a takeover, since the standbys cannot ask a dead host.
+    /// Tells the log when the last cut becomes too old for an automatic takeover, and when it no longer is. The writer
+    /// has to say so in advance, since the standbys cannot ask a dead host how much they would lose.
     pub(super) fn report_stale_cut(&mut self, service: &mut ServiceCuts) {
         let now_ms = self.now_ms;
         let Some(record) = self.view.index().services().at(&service.directory) else { return };
         let Some(turn) = record.cut_turn() else { return };
+        if now_ms < service.report_ms {
+            return;
+        }
+        // The report would enter this host among those that can run the service, although it is not one of them.
+        if !record.hosts.contains_key(&turn.node) {
+            return;
+        }
+        // Old changes alone are not enough: a large cut may simply take long.
         let is_stale = service.pace.keeps_failing()
             && service.draft.since_ms.is_some_and(|since_ms| now_ms >= since_ms + STALE_CUT_MS);
         let trouble = match record.stale_turn() {
-            _ if now_ms < service.report_ms || !record.hosts.contains_key(&turn.node) => return,
             None if is_stale => Some(HostTrouble::LeftBehind),
+            // Only a success clears the mark. After a restart no failure is known yet, but the last cut is as old as
+            // before.
             Some(_) if service.is_current => None,
             _ => return,
         };

@@ -1,4 +1,12 @@
-//! Finds the changes of a cut that would be held without cuts. They pass, and [`CutGuard`] has the cut before them pinned.
+//! Protects a service's data from a mass deletion or overwrite, without stopping its cuts.
+//!
+//! Elsewhere such a change is *held* until a person approves it. That would stop all cuts of the service, and a standby
+//! would fall behind. So the change passes, and the cut before it is *pinned*: it becomes a snapshot until the admin
+//! decides.
+//!
+//! This file lists what a cut deletes, overwrites and brings (*weighs* it), and [`CutGuard`] decides. New files can
+//! make up for deleted ones, since an update of a program is no loss. They may come a cut later, so a decision can be
+//! put off.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +37,7 @@ use crate::engine::clock::TICK_MS;
 use crate::engine::deletions::exemptions::{is_in_snapshot, is_never_held, is_packed_on_disk};
 use crate::engine::fatal::Fatal;
 
-/// A file is rewritten as a routine if its path has lost so many versions within a day.
+/// A file is rewritten as a routine if its path has lost so many versions within a day. A further one is no alarm.
 const ROUTINE_VERSIONS: usize = 3;
 /// The pause before a pin is requested again.
 const PIN_AGAIN_MS: u64 = 2_000;
@@ -44,12 +52,13 @@ struct LatePin {
     due_ms: u64,
 }
 
-/// The counts of one service.
+/// What the recent cuts of one service have deleted and overwritten.
 #[derive(Debug, Default)]
 struct ServiceGuards {
-    /// Those of the cuts that have taken effect.
+    /// The counts of the cuts that have taken effect.
     committed: CutGuard,
-    /// The same with the cut that is on its way, and the entry after which that was weighed.
+    /// The counts including the cut that is on its way, and the entry after which that was weighed. They are kept apart,
+    /// because a cut that fails is weighed again and would count twice.
     sending: Option<(CutGuard, Index)>,
     late_pin: Option<LatePin>,
 }
@@ -59,12 +68,12 @@ struct ServiceGuards {
 pub(super) struct CutHolds(BTreeMap<RelPath, ServiceGuards>);
 
 impl CutHolds {
-    /// The cut of a service that was weighed last has taken effect at the last entry of `index`. Only now does it count.
+    /// Lets the cut that was weighed last count, since it has taken effect at the last entry of `index`.
     pub(super) fn committed(&mut self, directory: &RelPath, index: &crate::index::IndexDb) {
         if let Some(guards) = self.0.get_mut(directory)
             && let Some((guard, weighed)) = guards.sending.take()
         {
-            // A content that stays unknown makes up for no deletion.
+            // The hashes of large files are known only now. A content that stays unknown makes up for no deletion.
             let content_at = |path: &RelPath| FileContent::of(&index.record_at(path).ok()??.body);
             guards.committed = guard;
             guards.committed.committed(weighed, index.position().index, content_at);
@@ -73,21 +82,24 @@ impl CutHolds {
 
     /// When [`Step::review_holds`] is due.
     pub(super) fn deadline(&self, now_ms: u64) -> Option<u64> {
-        let due = |it: &ServiceGuards| {
-            it.late_pin.as_ref().map(|pin| pin.due_ms).or(it.committed.review_ms())
+        let due = |guards: &ServiceGuards| {
+            guards.late_pin.as_ref().map(|pin| pin.due_ms).or(guards.committed.review_ms())
         };
         self.0.values().filter_map(due).min().map(|due_ms| due_ms.max(now_ms + TICK_MS))
     }
 }
 
-/// For each path that the steps so far have renamed to or vacated, where its item is in the log's tree.
+/// Follows the renames and removals of a cut, so that a later step can be compared with the right file of the log. For
+/// each path that was renamed to or vacated, it has the path in the log's tree of what is there now.
 #[derive(Default)]
 struct StepOrigins(BTreeMap<RelPath, Option<RelPath>>);
 
 impl StepOrigins {
+    /// Where the log has what is at a path after the steps so far. An entry moves with the nearest renamed directory
+    /// above it.
     fn of(&self, path: &RelPath) -> Option<RelPath> {
-        let mut upwards = std::iter::successors(Some(path.clone()), |it| Some(it.split()?.0));
-        match upwards.find_map(|it| self.0.get_key_value(&it)) {
+        let mut upwards = std::iter::successors(Some(path.clone()), |below| Some(below.split()?.0));
+        match upwards.find_map(|above| self.0.get_key_value(&above)) {
             Some((top, origin)) => path.rebased(top, origin.as_ref()?),
             None => Some(path.clone()),
         }
@@ -105,7 +117,9 @@ impl StepOrigins {
 }
 
 impl Step<'_> {
-    /// Gives a cut the operation that keeps or pins an earlier one, if it needs that. The index has the tree before it.
+    /// Counts the losses of a cut, and adds the operation that keeps or pins an earlier cut if they are too many. It
+    /// travels in the cut's own entry, so the loss never takes effect without it. The index has the tree before the
+    /// cut.
     pub(super) fn weigh_cut(&mut self, cut: &mut SealedCut, draft: &CutDraft) -> Result<(), Fatal> {
         let terms = self.view.guard_terms();
         let changes = CutChanges {
@@ -114,6 +128,7 @@ impl Step<'_> {
             ..self.counted_losses(cut, terms)?
         };
         let all = &mut self.cuts.holds.0;
+        // The counts outlast a turn, and go only with the service.
         all.retain(|directory, _| self.view.index().services().at(directory).is_some());
         let guards = all.entry(cut.directory.clone()).or_default();
         let (guard, _) = guards.sending.insert((guards.committed.clone(), terms.last));
@@ -135,10 +150,11 @@ impl Step<'_> {
     pub(super) fn review_holds(&mut self) {
         let mut all = std::mem::take(&mut self.cuts.holds.0);
         for (directory, guards) in &mut all {
-            // A cut on its way may bring the new files, or the pin.
-            let phase = self.cuts.services.get(directory).and_then(|it| it.phase());
+            // A cut on its way may bring the new files, or the pin, so the decision waits for it.
+            let phase = self.cuts.services.get(directory).and_then(|service| service.phase());
             let is_sending = matches!(phase, Some(Phase::Sending));
-            // So may the next one, which takes long on a slow disk. But cuts can also keep failing.
+            // It also waits for a cut that is being prepared, which takes long on a slow disk. But cuts can keep
+            // failing, so this wait has a limit.
             let awaits_cut = self.cuts.unsent_since_ms(directory).is_some()
                 && !guards.committed.is_out_of_time(self.now_ms);
             if guards.committed.review_ms().is_some_and(|due_ms| due_ms <= self.now_ms)
@@ -159,11 +175,12 @@ impl Step<'_> {
         self.cuts.holds.0 = all;
     }
 
-    /// Takes the next step of a pin. Returns it unless the log has decided on it.
+    /// Asks the log for a pin, again and again until it has answered. Returns the pin while it is still open.
     fn request_pin(&mut self, pin: LatePin) -> Option<LatePin> {
         match pin.answer.as_ref().map(Receiver::try_recv) {
             Some(Ok(Answer::File(_))) => None,
             Some(Err(TryRecvError::Empty)) => Some(pin),
+            // The request has failed, for example for lack of a leader.
             Some(_) => Some(LatePin { answer: None, due_ms: self.now_ms + PIN_AGAIN_MS, ..pin }),
             None if self.now_ms < pin.due_ms => Some(pin),
             None => {
@@ -174,14 +191,15 @@ impl Step<'_> {
         }
     }
 
-    /// The files that a cut writes or renames. One that is renamed twice, to free a name, is one arrival.
+    /// The files that a cut writes or renames, which may make up for deleted ones. One that is renamed twice, to free a
+    /// name, is one arrival.
     fn arrivals(&self, cut: &SealedCut) -> Result<Vec<Arrival>, Fatal> {
         let mut arrivals = BTreeMap::new();
         let mut origins = StepOrigins::default();
         for step in &cut.steps {
             let arrived = match step {
                 files::Step::Put { path, content } => {
-                    content_of(content).map(|it| (path, ArrivalSource::Written(it)))
+                    content_of(content).map(|new| (path, ArrivalSource::Written(new)))
                 }
                 files::Step::Rename(at, path) => {
                     arrivals.remove(at);
@@ -193,7 +211,7 @@ impl Step<'_> {
                 files::Step::Attributes(path, _) if !arrivals.contains_key(path) => self
                     .former_file(origins.of(path))?
                     .and_then(|(_, record)| FileContent::of(&record.body))
-                    .map(|it| (path, ArrivalSource::Written(it))),
+                    .map(|kept| (path, ArrivalSource::Written(kept))),
                 _ => None,
             };
             if let Some((path, source)) = arrived {
@@ -205,12 +223,18 @@ impl Step<'_> {
         Ok(arrivals.into_values().collect())
     }
 
-    /// The directories of the log that a draft lacks, or has as other inodes.
+    /// The directories of the log that a draft lacks, or has as other inodes. An update replaces whole directories so.
     fn left_directories(&self, draft: &CutDraft) -> Result<Vec<RelPath>, Fatal> {
         let mut left = Vec::new();
         for (path, entry) in &draft.entries {
-            if entry.as_ref().is_none_or(|it| it.is_new && it.seen.stat.kind == Kind::Directory)
-                && self.view.index().record_at(path)?.is_some_and(|it| it.body == Body::Directory)
+            if entry
+                .as_ref()
+                .is_none_or(|entry| entry.is_new && entry.seen.stat.kind == Kind::Directory)
+                && self
+                    .view
+                    .index()
+                    .record_at(path)?
+                    .is_some_and(|record| record.body == Body::Directory)
             {
                 left.push(path.clone());
             }
@@ -220,13 +244,14 @@ impl Step<'_> {
 
     /// The files that a cut deletes and the versions that it displaces, as far as they count.
     fn counted_losses(&self, cut: &SealedCut, terms: GuardTerms) -> Result<CutChanges, Fatal> {
+        // The entry of the newest pinned cut.
         let pinned = self
             .view
             .index()
             .snapshots()
             .pinned_cuts(&cut.directory)
             .iter()
-            .map(|it| it.index)
+            .map(|pin| pin.index)
             .max();
         let mut changes = CutChanges::default();
         let mut origins = StepOrigins::default();
@@ -242,11 +267,14 @@ impl Step<'_> {
             let Some((file, record)) = former else { continue };
             let made = record.made();
             let is_exempt = match step {
-                // The rest of a mass change needs no second pin.
+                // A pinned cut has this version already, so the rest of a mass change needs no second pin. And the rule
+                // `hold=never` says that the admin wants no protection here.
                 _ if Some(made) <= pinned || is_never_held(self.view.index(), path, false) => true,
+                // The check is turned off, or `git gc` has deleted a file that is in a pack now.
                 files::Step::Remove(_) => {
                     terms.deletions == HoldRule::Off || is_packed_on_disk(self.view.folder(), path)
                 }
+                // A file that the service keeps open, such as a database or a log, changes with every cut.
                 files::Step::Put { content: CutContent::File(new), .. } => new.is_open,
                 _ => false,
             };
@@ -256,6 +284,8 @@ impl Step<'_> {
             if matches!(step, files::Step::Remove(_)) {
                 changes.deleted.push(GoneFile { file, path: path.clone(), made });
             }
+            // A version counts as overwritten only if something could be lost: it has bytes, no snapshot keeps it, and
+            // its file is not one that is rewritten all the time.
             if let Body::File { size: size @ 1.., .. } = record.body
                 && terms.overwrites != BrakeRule::Off
                 && !is_in_snapshot(self.view.index(), DisplacedVersion { made, size })
@@ -275,8 +305,8 @@ impl Step<'_> {
             .view
             .index()
             .record(file)?
-            .filter(|it| it.body != Body::Directory)
-            .map(|it| (file, it)))
+            .filter(|record| record.body != Body::Directory)
+            .map(|record| (file, record)))
     }
 
     fn is_rewritten_as_routine(&self, path: &RelPath) -> Result<bool, Fatal> {
@@ -287,7 +317,7 @@ impl Step<'_> {
     }
 }
 
-/// `None` for a directory.
+/// The size of a new content, with its hash if that is known already. `None` for a directory.
 fn content_of(content: &CutContent) -> Option<FileContent> {
     match content {
         CutContent::Here(new) => FileContent::of(&new.body),

@@ -1,4 +1,9 @@
-//! Hands the files of a draft to a thread that secures them, and takes the results in.
+//! Decides how each changed file of a cut is secured, hands that work to a thread, and takes the results in.
+//!
+//! To *secure* a file is to make sure that its bytes at the moment of the pause can still be sent after the service has
+//! gone on. A copy in the pause always does that, but the service waits for it. So a *job* also runs before the pause,
+//! in up to four *rounds*, and some files get by with less than a whole copy. The *draft* is the list of the cut's
+//! changed paths.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -27,9 +32,9 @@ use crate::securing::{
 use crate::sqlite::SideFile;
 use crate::syncer::{SyncJob, sync};
 
-/// The most jobs before one pause.
+/// The most jobs before one pause. A service that writes as fast as they copy would otherwise never get its cut.
 const ROUNDS_MAX: u32 = 4;
-/// The most bytes of small files that a cut carries in the log.
+/// The most bytes of small files that a cut carries in the log. Further ones are offered like large files.
 const MEMORY_BYTES_MAX: u64 = 16 << 20;
 /// A smaller file is always copied, since that costs less than a spoiled cut.
 const IN_PLACE_BYTES_MIN: u64 = 64 * 1024;
@@ -37,7 +42,7 @@ const IN_PLACE_BYTES_MIN: u64 = 64 * 1024;
 const PATCHED_BYTES_MIN: u64 = 256 * 1024;
 /// A smaller file is copied whole even if it only grows.
 const EXTENDED_BYTES_MIN: u64 = 8 << 20;
-/// For more files, the whole file system is synced.
+/// A cut with more files syncs the whole file system once, instead of each file.
 const SYNCED_FILES_MAX: usize = 200;
 
 /// A job on another thread. It is cancelled when this is dropped.
@@ -48,6 +53,7 @@ pub(super) struct Job {
 }
 
 impl Job {
+    /// The result, once the job has ended.
     pub(super) fn result(&self) -> Option<JobResult> {
         self.result.try_recv().ok()
     }
@@ -59,7 +65,32 @@ impl Drop for Job {
     }
 }
 
+/// Why a file needs no whole copy before the pause, which is what any other file gets.
+#[derive(Clone, Copy, Debug)]
+enum Shortcut {
+    /// The file is closed, and the disk has no room for a copy. It is sent from the folder.
+    NoRoom,
+    /// The file is closed and looks finished, like an upload. It is sent from the folder, which saves the copy.
+    Finished,
+    /// The file is large, and the service only appends to it. The pause adds the new end to an early copy, and the rest
+    /// is compared afterwards. Otherwise a log or a slow upload would be copied whole in each pause.
+    OnlyGrows,
+    /// An early copy of the file was in vain, before the last pause or in this attempt. It is copied in the pause only.
+    KeepsChanging,
+}
+
+impl Shortcut {
+    fn method(self) -> Method {
+        match self {
+            Self::NoRoom | Self::Finished => Method::InPlace,
+            Self::OnlyGrows => Method::Extend,
+            Self::KeepsChanging => Method::CopyInPause,
+        }
+    }
+}
+
 impl Step<'_> {
+    /// Asks for `work` to be run on another thread, with handles of its own for the folder and staging.
     fn start_job(
         &mut self,
         directory: &RelPath,
@@ -71,50 +102,71 @@ impl Step<'_> {
         let (done, result) = bounded(1);
         let is_cancelled = Arc::<AtomicBool>::default();
         let copier = Copier::new(staging, self.cuts.next_number(), is_cancelled.clone());
+        // A writer with a full disk still has to send its last changes, so that another host can take over.
         let copier =
-            if self.view.holds(Condition::ShortOfSpace) { copier.into_memory() } else { copier };
+            if self.view.meets(Condition::ShortOfSpace) { copier.into_memory() } else { copier };
         // Nobody takes the result of a cancelled job.
         let work = move || drop(done.send(work(folder, copier)));
         self.effect(CutEffect::StartJob(Work(Box::new(work))));
         Ok(Job { result, is_cancelled })
     }
 
-    fn method_for(
+    /// How a file can be secured more cheaply than by an early copy, if it can.
+    fn shortcut_for(
         &self,
         service: &ServiceCuts,
         path: &RelPath,
         entry: &DraftEntry,
         is_patched: bool,
         cloning: Cloning,
-    ) -> Method {
+    ) -> Option<Shortcut> {
         let stat = &entry.seen.stat;
         let habits = &service.habits;
+        // A file that the service has open would change while it is sent, so only a closed one can stay in the folder.
+        let access = service.supervisor.open.get(&stat.ino).map(|file| file.access);
+        let is_closed = access.is_none();
+
+        // Copies go to memory now, which is scarce. So even small files stay in the folder, except empty ones.
+        if is_closed && self.view.meets(Condition::ShortOfSpace) && stat.size > 0 {
+            return Some(Shortcut::NoRoom);
+        }
+        if stat.size < IN_PLACE_BYTES_MIN {
+            return None;
+        }
+        // The last attempt found no room for its copies. A patched file needs room only for its changed blocks.
+        if is_closed && !is_patched && service.lacks_room() {
+            return Some(Shortcut::NoRoom);
+        }
+
+        // The next two shortcuts bet that the bytes stay as they are after the pause; if not, the whole cut is spoiled.
+        // A patch or a clone is cheap without that risk, and after a lost bet none is made for a while.
         let is_worth_a_risk =
             !is_patched && cloning != Cloning::Preferred && self.now_ms >= habits.careful_until_ms;
-        let is_finished = entry.is_new || habits.growing.contains(path) || service.is_at_rest();
+        // It is a new file, or was still being appended to in the last pause, or the service has ended.
+        let looks_finished = entry.is_new || habits.growing.contains(path) || service.is_at_rest();
+        if is_worth_a_risk && is_closed && looks_finished {
+            return Some(Shortcut::Finished);
+        }
+        // Simulated files are small, and have to take this path too.
         let extended_min =
             if self.view.folder().is_simulated() { IN_PLACE_BYTES_MIN } else { EXTENDED_BYTES_MIN };
-        let has_changed_again = matches!(entry.bytes, DraftBytes::Wanted(Some(_)));
-        match service.supervisor.open.get(&stat.ino).map(|it| it.access) {
-            None if self.view.holds(Condition::ShortOfSpace) && stat.size > 0 => Method::InPlace,
-            _ if stat.size < IN_PLACE_BYTES_MIN => Method::Copy,
-            None if is_worth_a_risk && is_finished || !is_patched && service.lacks_room() => {
-                Method::InPlace
-            }
-            Some(WriteAccess::Appends) if is_worth_a_risk && stat.size >= extended_min => {
-                Method::Extend
-            }
-            _ if habits.restless.contains(path)
-                || has_changed_again
-                    && service.attempt.as_ref().is_some_and(|it| it.rounds > 0) =>
-            {
-                Method::CopyInPause
-            }
-            _ => Method::Copy,
+        if is_worth_a_risk && access == Some(WriteAccess::Appends) && stat.size >= extended_min {
+            return Some(Shortcut::OnlyGrows);
         }
+
+        // In the first round, an outdated copy is from a failed attempt, and does not show that the file is busy.
+        let has_outdated_copy = matches!(entry.bytes, DraftBytes::Wanted(Some(_)));
+        let is_later_round = service.attempt.as_ref().is_some_and(|attempt| attempt.rounds > 0);
+        if habits.restless.contains(path) || (has_outdated_copy && is_later_round) {
+            return Some(Shortcut::KeepsChanging);
+        }
+        None
     }
 
-    /// What the patch of a file begins from, if it travels as one. A finished upload keeps its SHA-256 and its chunks.
+    /// What the patch of a file begins from, or `None` if the file travels whole.
+    ///
+    /// A patch has only the changed blocks, so it pays for a file that will change again. A finished upload travels
+    /// whole, so that it keeps its SHA-256 and its chunks, which are deduplicated.
     fn patch_start(
         &self,
         service: &ServiceCuts,
@@ -126,32 +178,40 @@ impl Step<'_> {
         let store = self.view.patches();
         let least =
             if self.view.folder().is_simulated() { IN_PLACE_BYTES_MIN } else { PATCHED_BYTES_MIN };
+        // Patches are stored on the disk, so a full one cannot make any.
         let has_patches = index.rules().has_patches(&service.directory, index.level())
-            && self.view.holds(Condition::HasPeers)
-            && !self.view.holds(Condition::ShortOfSpace);
+            && self.view.meets(Condition::HasPeers)
+            && !self.view.meets(Condition::ShortOfSpace);
         if !has_patches || !(least..=PATCHED_BYTES_MAX).contains(&stat.size) {
             return Ok(None);
         }
-        // The file may have had another name in the last cut.
+        // The row is found by the inode, because the file may have had another name in the last cut.
         let rows = self.view.rows();
         let row = rows.tables()?.of_inode(stat.ino)?.map_or(Ok(None), |id| rows.get(id))?;
-        let own = row.filter(|it| it.seen.as_ref().is_some_and(|it| it.stat.same_inode(stat)));
-        let own = own.and_then(|it| large_content(&it.base?.view.body));
+        let own_version = row
+            .filter(|row| row.seen.as_ref().is_some_and(|seen| seen.stat.same_inode(stat)))
+            .and_then(|row| large_content(&row.base?.view.body));
+        let version_at_path = content_of(index.record_at(path)?.as_ref());
+        // An earlier round may have stored all blocks of the file as a first version, which the log does not know.
         let imported = match &entry.bytes {
             DraftBytes::Wanted(Some(earlier)) => {
-                earlier.patch.as_ref().and_then(|it| it.former.as_ref())
+                earlier.patch.as_ref().and_then(|start| start.former.as_ref())
             }
             _ => None,
         };
-        let imported = imported.map(|it| it.version);
-        let former = [own, content_of(index.record_at(path)?.as_ref()), imported]
+        let imported = imported.map(|opened| opened.version);
+        let former = [own_version, version_at_path, imported]
             .into_iter()
             .flatten()
-            .find_map(|it| store.open_version(it));
-        let changes_in_place = own.is_some()
-            && !service.habits.growing.contains(path)
-            && (former.is_some() || !service.is_at_rest());
-        let is_patched = changes_in_place || service.supervisor.open.contains_key(&stat.ino);
+            .find_map(|version| store.open_version(version));
+
+        // This inode was in an earlier cut and has changed. If it was only growing, it is an upload.
+        let changes_in_place = own_version.is_some() && !service.habits.growing.contains(path);
+        // A first version has all blocks, and pays only in later cuts. A service that has ended has none.
+        let patch_pays = former.is_some() || !service.is_at_rest();
+        // An open file will change again. This includes an upload, whose bytes thus travel ahead of its last cut.
+        let is_open = service.supervisor.open.contains_key(&stat.ino);
+        let is_patched = (changes_in_place && patch_pays) || is_open;
         // Without room for its first version, the file can still be sent from the folder.
         let has_room = former.is_some() || !service.lacks_room();
         Ok((is_patched && has_room).then(|| PatchStart { store: store.clone(), former }))
@@ -169,6 +229,7 @@ impl Step<'_> {
         wanted.sort_by_key(|(_, entry, _)| Reverse(entry.seen.stat.size));
         let patched = wanted.iter().filter(|(.., patch)| patch.is_some());
         let patched_bytes: u64 = patched.map(|(_, entry, _)| entry.seen.stat.size).sum();
+        // Clones fragment a file and slow down each later pause, so they are the last resort for patched files.
         let can_compare_in_time =
             patched_bytes <= COMPARED_BYTES_MAX && !service.habits.overruns.call_for_clones();
 
@@ -178,12 +239,14 @@ impl Step<'_> {
             let stat = &entry.seen.stat;
             let reading = if patch.is_some() { Reading::Compare } else { Reading::Copy };
             let cloning = Cloning::choose(CloneFacts {
-                has_reflinks: self.view.holds(Condition::HasReflinks),
+                has_reflinks: self.view.meets(Condition::HasReflinks),
                 reading,
                 is_fragmented: service.habits.fragmented.contains(stat.ino),
                 can_compare_in_time,
             });
-            let method = self.method_for(service, path, entry, patch.is_some(), cloning);
+            let shortcut = self.shortcut_for(service, path, entry, patch.is_some(), cloning);
+            let method = shortcut.map_or(Method::Copy, Shortcut::method);
+            // Only files that are read whole make a pause long.
             if cloning != Cloning::Preferred && matches!(method, Method::Copy | Method::CopyInPause)
             {
                 effort = effort.saturating_add(reading.effort(stat.size));
@@ -193,7 +256,7 @@ impl Step<'_> {
                 method,
                 cloning,
                 open: service.supervisor.open.get(&stat.ino).copied(),
-                expected: entry.origin.as_ref().map(|it| it.content),
+                expected: entry.origin.as_ref().map(|origin| origin.content),
                 patch,
                 earlier: None,
             });
@@ -201,9 +264,10 @@ impl Step<'_> {
         Ok((orders, effort))
     }
 
-    /// Has the files secured that need it.
+    /// Starts a job for the files of the draft that are not secured yet. If there are none, the attempt goes on at once.
     pub(super) fn secure_draft(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
         let (mut orders, effort) = self.file_orders(service)?;
+        // The job gets the outdated copies, since updating one is quicker than making a new one.
         for order in &mut orders {
             if let Some(DraftEntry { bytes: DraftBytes::Wanted(earlier), .. }) =
                 service.draft.get_mut(&order.path)
@@ -211,11 +275,15 @@ impl Step<'_> {
                 order.earlier = earlier.take();
             }
         }
-        let (Some(attempt), false) = (&mut service.attempt, orders.is_empty()) else {
+        if orders.is_empty() {
             return self.draft_is_secured(service);
-        };
+        }
+        let Some(attempt) = &mut service.attempt else { return self.draft_is_secured(service) };
         attempt.rounds += 1;
-        attempt.largest = orders.iter().take(OPEN_NAMED_MAX).map(|it| it.path.clone()).collect();
+        attempt.largest =
+            orders.iter().take(OPEN_NAMED_MAX).map(|order| order.path.clone()).collect();
+        // The status blames the files for a long pause only beyond the size that the manual allows. Below, it is the
+        // host.
         if attempt.is_paused && effort > SERVICE_BYTES_MAX {
             attempt.oversized.clone_from(&attempt.largest);
         }
@@ -224,7 +292,7 @@ impl Step<'_> {
             ..ROUNDS_MAX => Round::Early,
             _ => Round::Last,
         };
-        let in_memory = service.draft.size_of(|it| matches!(it, SecuredBytes::Memory(_)));
+        let in_memory = service.draft.size_of(|bytes| matches!(bytes, SecuredBytes::Memory(_)));
         let memory_left = MEMORY_BYTES_MAX.saturating_sub(in_memory);
         let fragmented = service.habits.fragmented.clone();
         attempt.phase =
@@ -242,7 +310,10 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Has the work done that is left after the pause, and the files of the draft synced.
+    /// Starts the job that follows a whole pause: it completes the copies and patches, and syncs the files of the draft.
+    ///
+    /// Without the sync, a writer that returns from a power outage could have less on its disk than its last cut, and
+    /// its next cut would take that back on all hosts.
     pub(super) fn finish_draft(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
         let mut paths: Vec<_> =
             service.draft.entries.keys().take(SYNCED_FILES_MAX + 1).cloned().collect();
@@ -251,29 +322,34 @@ impl Step<'_> {
         service.habits.growing.clear();
         for (path, entry) in service.draft.present_mut() {
             let Some(secured) = entry.secured() else { continue };
+            // The service was paused, so a write between survey and copy came from another process. The status says so.
             if secured.has_other_writer || !secured.stat.same_content_hint(&entry.seen.stat) {
                 outsiders.push(path.clone());
             }
+            // A cut needs its open files, so it overrides the rule `open=skip`. The admin is told of that.
             if secured.writer.is_some()
                 && secured.database.is_none()
                 && self.view.index().rules().policy(path.as_bytes(), false).open == OpenFiles::Skip
             {
                 service.unskipped = Some(path.clone());
             }
+            // When such a file is closed, it counts as a finished upload.
             if service.supervisor.open.get(&secured.stat.ino) == Some(&WriteAccess::Appends.into())
             {
                 service.habits.growing.insert(path.clone());
             }
+            // The cut has the commits in the write-ahead log, so that is synced too.
             if secured.database.is_some()
                 && let Some((parent, name)) = path.split()
             {
-                paths.extend(SideFile::Wal.name_beside(&name).map(|it| parent.join(&it)));
+                paths.extend(SideFile::Wal.name_beside(&name).map(|wal| parent.join(&wal)));
             }
+            // The job takes the copy with it, and `take_job` puts it back.
             if secured.is_unfinished()
-                && let DraftBytes::Secured(it) =
+                && let DraftBytes::Secured(taken) =
                     std::mem::replace(&mut entry.bytes, DraftBytes::Wanted(None))
             {
-                unfinished.push((path.clone(), it));
+                unfinished.push((path.clone(), taken));
             }
         }
         for path in outsiders {
@@ -281,12 +357,14 @@ impl Step<'_> {
         }
         let job = if paths.len() > SYNCED_FILES_MAX { SyncJob::All } else { SyncJob::Files(paths) };
         let directory = service.directory.clone();
-        let leftovers = service.attempt.as_mut().map(|it| std::mem::take(&mut it.leftovers));
+        let leftovers =
+            service.attempt.as_mut().map(|attempt| std::mem::take(&mut attempt.leftovers));
         let job = self.start_job(&service.directory, move |folder, mut copier| {
+            // This removes the outdated copies, which would have lengthened the pause or held up the engine.
             drop(leftovers);
-            let failure = unfinished
-                .iter_mut()
-                .find_map(|(path, it)| Some((path.clone(), it.finish(&mut copier).err()?)));
+            let failure = unfinished.iter_mut().find_map(|(path, secured)| {
+                Some((path.clone(), secured.finish(&mut copier).err()?))
+            });
             let failure = failure
                 .or_else(|| sync(&folder, &job).err().map(|_| (directory, Obstacle::Unreadable)));
             JobResult { secured: unfinished, failure, ..JobResult::default() }
@@ -296,7 +374,7 @@ impl Step<'_> {
     }
 }
 
-/// Takes in the result of a job.
+/// Enters the result of a job into the draft. What the job did before a failure is kept for the next attempt.
 pub(super) fn take_job(
     service: &mut ServiceCuts,
     mut result: JobResult,
@@ -306,10 +384,12 @@ pub(super) fn take_job(
         let Some(entry) = service.draft.get_mut(&path) else { continue };
         let seen = entry.seen.stat;
         let read = secured.stat;
+        // The file has changed between the survey and the job, so the times in the draft do not vouch for these bytes.
         if !seen.same_to_ctime(&read) {
             secured.trust = Trust::Nothing;
         }
-        // Bytes must not get the permissions of another file.
+        // The cut combines the job's bytes with the survey's owner and mode. If the file was replaced or got other
+        // permissions in between, private bytes could become readable. Before the pause, a later job tries again.
         if seen.same_inode(&read) && (seen.mode, seen.ids()) == (read.mode, read.ids()) {
             entry.bytes = DraftBytes::Secured(secured);
         } else if is_paused {

@@ -1,4 +1,8 @@
-//! Gives the rows of a directory the state of a cut that the log has.
+//! Writes the rows of a service's directory when the log has its cut, which is called *landing*.
+//!
+//! The cut came from this disk, so nothing is placed. The rows get what the cut's *draft* saw in the pause, not what
+//! the disk has now: the service has gone on, and the next cut has to find its later changes. A large cut lands over
+//! several passes, so that the engine can renew locks in between.
 
 use pickbox_raft_core::ids::Index;
 use pickbox_types::cuts::marks::Suspicion;
@@ -20,13 +24,13 @@ use crate::securing::{COMPARED_PER_COPIED, SecuredBytes, Trust};
 pub(super) struct Landing {
     /// The entry at which the log had the draft.
     index: Index,
-    /// The paths whose rows may have to go, the deepest last. They come first, so that the rules for ignored files can
-    /// follow a directory to its new path.
+    /// The paths whose rows may have to go, the deepest last. Rows are removed before any is written, so that the rules
+    /// for ignored files can follow a directory to its new path.
     leaving: Vec<RelPath>,
 }
 
 impl Step<'_> {
-    /// The entry that is being applied has the sealed cut of a directory.
+    /// Begins the landing, because the entry that is being applied completes the cut of this directory.
     pub(super) fn cut_landed(&mut self, directory: &RelPath) -> Result<(), Fatal> {
         self.with_service(directory, |step, service| {
             if let Some(Phase::Sending) = service.phase() {
@@ -36,13 +40,16 @@ impl Step<'_> {
         })
     }
 
-    /// The log has what the draft has.
+    /// Begins to write the rows. The log has what the draft has, by a cut that was just applied or because nothing
+    /// differed.
     pub(super) fn land_draft(&mut self, service: &mut ServiceCuts) {
         let (Some(attempt), draft) = (&mut service.attempt, &service.draft) else { return };
         if let Phase::Sending = attempt.phase {
-            // A patched file is only compared, and only here.
-            let copied_bytes = draft.size_of(|it| matches!(it, SecuredBytes::Copy(_)))
-                + draft.size_of(|it| matches!(it, SecuredBytes::Patch(_))) / COMPARED_PER_COPIED;
+            // The cost of this cut decides how soon the next may follow. A patched file counts for less, since it is
+            // only compared, and only on this host.
+            let copied_bytes = draft.size_of(|bytes| matches!(bytes, SecuredBytes::Copy(_)))
+                + draft.size_of(|bytes| matches!(bytes, SecuredBytes::Patch(_)))
+                    / COMPARED_PER_COPIED;
             log::debug!(
                 "event=cut directory=\"{}\" paths={} copied_bytes={copied_bytes} took_ms={}",
                 service.directory,
@@ -66,16 +73,17 @@ impl Step<'_> {
         self.then(&service.directory, Task::Land(PATHS_PER_PASS));
     }
 
-    /// Writes the next of at `most` so many rows, if a cut is landing. The last one ends the attempt.
+    /// Takes one step of the landing, and schedules up to `most - 1` more. The last step ends the attempt.
     pub(super) fn land_next(
         &mut self,
         service: &mut ServiceCuts,
         most: usize,
     ) -> Result<(), Fatal> {
-        let attempt = service.attempt.as_mut().filter(|_| most > 0);
+        let attempt = if most > 0 { service.attempt.as_mut() } else { None };
         let Some(Attempt { phase: Phase::Landing(Landing { index, leaving }), covers, .. }) =
             attempt
         else {
+            // This pass has done its share. Another thread removes the copies, since that takes a while.
             if !service.landed_copies.is_empty() {
                 let copies = std::mem::take(&mut service.landed_copies);
                 self.effect(CutEffect::Discard(Box::new(copies)));
@@ -91,15 +99,16 @@ impl Step<'_> {
                 directory.uneven.remove(&path);
             }
             entry.iter().try_for_each(|entry| self.land_entry(service, &path, entry, index))?;
-            service.landed_copies.extend(entry.filter(|it| {
-                it.secured().is_some_and(|it| {
-                    matches!(it.bytes, SecuredBytes::Copy(_) | SecuredBytes::Patch(_))
+            service.landed_copies.extend(entry.filter(|entry| {
+                entry.secured().is_some_and(|secured| {
+                    matches!(secured.bytes, SecuredBytes::Copy(_) | SecuredBytes::Patch(_))
                 })
             }));
         } else {
             service.attempt = None;
             service.draft = CutDraft::default();
             if let Some(directory) = self.cuts.directory_of(&service.directory) {
+                // Only now are the waiting flushes satisfied, with the rows up to date.
                 directory.covered = covers;
             }
         }
@@ -107,28 +116,35 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Removes the rows at and below a path that the cut has no use for.
+    /// Removes the rows at and below a path that the cut has no use for, and forgets what was known of the former file.
     fn clear_path(&mut self, service: &mut ServiceCuts, path: &RelPath) -> Result<(), Fatal> {
         let entry = service.draft.entries.get(path).and_then(Option::as_ref);
-        if entry.is_none_or(|it| it.is_new || it.secured().is_some()) {
+        // The noted state of an SQLite write-ahead log is outdated if the database is gone, replaced or read anew.
+        if entry.is_none_or(|entry| entry.is_new || entry.secured().is_some()) {
             service.habits.stamps.remove(path);
         }
         let Some((id, row)) = self.view.rows().at_path(path)? else { return Ok(()) };
         if let Some(Seen { stat, .. }) = &row.seen
             && service.habits.names_of(stat.ino).next().is_none()
         {
-            // The draft has this inode at no path.
+            // The draft has this inode at no path, so it need not be reread for late writes any more.
             service.doubts.forget(stat.ino);
         }
-        if entry.is_none_or(|it| row.is_seen_directory() && it.seen.stat.kind != Kind::Directory) {
+        // The path is gone, or a directory has become a file. Any other row is simply overwritten later.
+        if entry
+            .is_none_or(|entry| row.is_seen_directory() && entry.seen.stat.kind != Kind::Directory)
+        {
             self.effect(CutEffect::DropRows(id));
-            if let Some(base) = row.base.filter(|it| !self.cuts.to_place.contains_key(&it.id)) {
+            // Placing the deletion could remove what the service has made there since. But a change by a client or a
+            // scrub still has to reach the folder.
+            if let Some(base) = row.base.filter(|base| !self.cuts.to_place.contains_key(&base.id)) {
                 self.effect(CutEffect::CancelPlacing(base.id));
             }
         }
         Ok(())
     }
 
+    /// Writes the row for one entry of the draft. `index` is the entry of the log that has the cut.
     fn land_entry(
         &mut self,
         service: &mut ServiceCuts,
@@ -137,25 +153,29 @@ impl Step<'_> {
         index: Index,
     ) -> Result<(), Fatal> {
         let mut seen = entry.seen.clone();
-        let record = self.view.index().record_at(path)?.filter(|it| it.changed <= index);
+        // A version that a client has written since the cut says nothing about the bytes on this disk.
+        let record = self.view.index().record_at(path)?.filter(|record| record.changed <= index);
         service.habits.forget_sole_name(path, Some(seen.stat));
         self.review_doubt(service, path, entry, content_of(record.as_ref()))?;
+        // The row serves as a cache: a file with these times has this content. That is true if the log's content came
+        // from this file or is the one that it was known to have, and if its times would show a further write.
         let is_logged = entry.has_new_bytes()
-            || content_of(record.as_ref()) == entry.origin.as_ref().map(|it| it.content);
-        if seen.body.is_none()
-            && is_logged
-            && entry.secured().is_none_or(|it| it.trust != Trust::Nothing)
-        {
-            seen.body = record.map(|it| it.body).filter(|body| seen.has_kind_of(body));
+            || content_of(record.as_ref()) == entry.origin.as_ref().map(|origin| origin.content);
+        let times_show_writes =
+            entry.secured().is_none_or(|secured| secured.trust != Trust::Nothing);
+        if seen.body.is_none() && is_logged && times_show_writes {
+            seen.body = record.map(|record| record.body).filter(|body| seen.has_kind_of(body));
         }
+        // The row has no content, so the next cut reads the file again.
         if seen.body.is_none() {
             self.mark(path.clone(), Suspicion::Unknown);
         }
-        let stamp = entry.secured().and_then(|it| it.database.as_ref()).map(|it| it.stamp);
-        service
-            .habits
-            .stamps
-            .extend(stamp.filter(|it| it.wal.is_some()).map(|it| (path.clone(), it)));
+        // The cut has the commits of this write-ahead log. Its stamp lets the next survey tell whether there are more.
+        if let Some(database) = entry.secured().and_then(|secured| secured.database.as_ref())
+            && database.stamp.wal.is_some()
+        {
+            service.habits.stamps.insert(path.clone(), database.stamp);
+        }
         self.effect(CutEffect::WriteRow(path.clone(), Box::new(seen)));
         Ok(())
     }

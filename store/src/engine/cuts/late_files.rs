@@ -1,8 +1,12 @@
 //! Keeps the rows of SQLite databases together with their files when a process outside the service writes both.
 //!
-//! Such a process is not paused, so it can close a file and commit its row between the survey and the copy of the
-//! database. The pause therefore ends with a second survey, which only adds *late files*. It leaves out the databases
-//! themselves, because these may be newer than the copies, and a deletion makes it fail. Its marks stay for the next cut.
+//! Such a process is not paused. So it can close a file after the *survey* (the look at all changed paths in the
+//! pause), and commit a row for it before the database is copied. The cut would then have the row without its file.
+//!
+//! The pause therefore ends with a second survey, which only adds such *late files* to the draft of the cut. A file
+//! without its row does no harm. The survey leaves out the databases themselves, because newer commits could name still
+//! later files, and a deletion makes it fail. The *marks* of the changed paths stay for the next cut, which takes the
+//! rest.
 
 use pickbox_fs::Found;
 use pickbox_types::cuts::marks::{CutMark, CutMarks};
@@ -16,20 +20,24 @@ use crate::securing::Obstacle;
 use crate::sqlite::SideFile;
 use crate::sqlite::files::may_be_database;
 
-/// Whether a draft has commits that the log lacks.
+/// Whether a draft has a changed SQLite database. Only then can a row name a late file.
 pub(super) fn has_commits(draft: &CutDraft) -> bool {
-    draft
-        .present()
-        .any(|(_, it)| it.has_new_bytes() && it.secured().is_some_and(|it| it.database.is_some()))
+    draft.present().any(|(_, entry)| {
+        entry.has_new_bytes() && entry.secured().is_some_and(|secured| secured.database.is_some())
+    })
 }
 
 impl Step<'_> {
-    /// Has the paths surveyed that have changed during the pause.
+    /// Hands the second survey the paths that have changed during the pause.
     pub(super) fn mark_late_files(
         &mut self,
         service: &mut ServiceCuts,
     ) -> Result<(), Interruption> {
-        let marks = self.cuts.directories.get(&service.directory).map(|it| it.marks().clone());
+        let marks = self
+            .cuts
+            .directories
+            .get(&service.directory)
+            .map(|directory| directory.marks().clone());
         for (path, mark) in marks.iter().flat_map(CutMarks::all) {
             if self.is_late(&service.draft, path, *mark)? {
                 service.draft.unsurveyed.insert(path.clone(), *mark);
@@ -38,30 +46,37 @@ impl Step<'_> {
         Ok(())
     }
 
+    /// Whether a path that was marked during the pause may have a late file. Fails if the cut cannot be made whole.
     fn is_late(
         &mut self,
         draft: &CutDraft,
         path: &RelPath,
         mark: CutMark,
     ) -> Result<bool, Interruption> {
+        // A journal or write-ahead log would bring its database into the survey, and that has to stay as it was copied.
         if path.split().is_some_and(|(_, name)| SideFile::parse_name(&name).is_some()) {
             return Ok(false);
         }
-        // A row of the copy may name the deleted file, whether that was the surveyed one or a later one of its name.
+        // A row of the copied database may name the deleted file, whether that was the surveyed one or a later one of
+        // its name. Its bytes are gone, so the attempt fails. An ignored file would not have been in the cut anyway.
         if mark.was_deleted && !self.is_ignored_in_cut(draft, path, false)? {
             return Err(Interruption::File(path.clone(), Obstacle::Changed));
         }
         match (self.known_for_cut(draft, path)?, self.view.folder().look(path)) {
+            // It is ignored, or was renamed. Then its new name has a mark of its own.
             (_, Found::Absent) => Ok(false),
+            // It looks as the first survey found it. But if an outside process had it open then, its times prove
+            // nothing.
             (Some(known), Found::Present(now)) if known.same_to_ctime(&now) && !mark.is_tree => {
-                let secured = draft.entries.get(path).and_then(|it| it.as_ref()?.secured());
-                Ok(secured.is_some_and(|it| it.has_other_writer))
+                let secured = draft.entries.get(path).and_then(|entry| entry.as_ref()?.secured());
+                Ok(secured.is_some_and(|secured| secured.has_other_writer))
             }
             _ => Ok(true),
         }
     }
 
-    /// Whether the second survey takes what is `now` at a path, where the draft has `known`.
+    /// Whether the second survey takes what is `now` at a path, where the draft has `known`. It removes nothing and
+    /// takes no database.
     pub(super) fn takes_late(
         &self,
         path: &RelPath,
@@ -69,7 +84,9 @@ impl Step<'_> {
         now: Option<Stat>,
     ) -> Result<bool, Interruption> {
         let Some(now) = now else { return Ok(false) };
-        if known.is_some_and(|it| it.kind != now.kind) {
+        // A file in place of a directory, or the reverse, cannot be added without removing something that a row may
+        // name.
+        if known.is_some_and(|known| known.kind != now.kind) {
             return Err(Interruption::File(path.clone(), Obstacle::Changed));
         }
         Ok(!(may_be_database(&now) && self.is_sqlite_file(path)))

@@ -1,19 +1,33 @@
 //! Takes [cuts](pickbox_types::cuts) of the services that run here, and brings them into the log.
 //!
+//! A *cut* is the directory of a service as it was while all its processes were paused. Files that are sent one by one
+//! would give a standby a mixture of moments, on which the service may not start.
+//!
 //! [`Cuts`] is a state machine that does not know the engine. It takes a [`CutEvent`], reads through a [`CutView`], and
-//! answers with [`CutEffect`]s. `cut_adapter` connects it.
+//! answers with [`CutEffect`]s. `cut_adapter` connects it. While cuts are on in a directory, nothing there is proposed
+//! or placed file by file. A path that may have changed only gets a *mark*, and the next *attempt* to take a cut looks
+//! at it.
 //!
-//! `switch` decides whether a turn has cuts, and `turns` turns them on and off. While they are on, the adapter makes a mark
-//! of all that would otherwise propose or place a file of the directory. `attempt` then leads each cut through its phases,
-//! in step with the `supervisor`:
+//! The machine:
+//! - `ports`, `view`: its events and effects, and what it can read.
+//! - `step`: leads an event to its service, and keeps the effects in order.
+//! - `service`, `directory`: the state of a turn, and the marks and flushes of a directory with cuts.
+//! - `switch`, `turns`: decide whether a turn has cuts, and turn them on and off.
+//! - `noted_turns`: the stored proof that this disk had all files of a service when its cuts began.
 //!
-//! 1. `survey` compares the marked paths with the log, and notes the differences in the `draft`.
-//! 2. `jobs` has their bytes [secured](crate::securing). Both steps run before the pause, and again in it, and then for
-//!    `late_files`.
-//! 3. `sealing` makes steps of the draft, `holds` weighs them, and `sending` proposes them.
-//! 4. `landing` writes the rows.
+//! An attempt, in order:
+//! - `attempt`, `supervisor`: lead it through its phases, in step with the process that pauses the service.
+//! - `survey`, `draft`: compare the marked paths with the log, and keep the differences.
+//! - `jobs`: asks a thread to [secure](crate::securing) the changed bytes. Survey and job run before the pause and in it.
+//! - `late_files`: adds the files that a process outside the service has written for an SQLite database.
+//! - `sealing`, `sealed`: turn the draft into steps for the log.
+//! - `holds`: pins the former cut before a mass deletion or overwrite.
+//! - `sending`: offers the files and proposes the steps.
+//! - `landing`: writes the rows when the log has the cut.
 //!
-//! `doubts` marks the files whose times prove nothing, and `failing` decides what follows when no attempt succeeds.
+//! Special cases:
+//! - `doubts`: rereads the files whose times may hide a late write.
+//! - `failing`: decides what follows when no attempt succeeds.
 
 mod attempt;
 mod directory;
@@ -66,19 +80,22 @@ const PATHS_PER_PASS: usize = 512;
 /// The cuts of all services whose writer is this node.
 #[derive(Debug, Default)]
 pub(super) struct Cuts {
-    /// The turns that are not sent yet. One is taken out while a step works on it.
+    /// This host's turns whose changes the log may still lack, by directory. One is taken out while a step works on it.
     services: BTreeMap<RelPath, ServiceCuts>,
     /// The directories in which cuts are on.
     directories: BTreeMap<RelPath, CutDirectory>,
-    /// Those that send no single files, because cuts are about to be on again.
+    /// The directories that are about to get cuts again. Their single files wait, since those would mix moments.
     returning: Vec<RelPath>,
-    /// The files in directories with cuts that are placed as usual, because something else than a cut has changed them, and since when.
+    /// The files in directories with cuts that a client or a scrub wants placed, and since when. No attempt begins
+    /// meanwhile, because its cut would send the disk's outdated version back to the log.
     pub(super) to_place: BTreeMap<FileId, u64>,
-    /// The last number that an attempt, a job, a question or a flush has got.
+    /// The last number that an attempt, a job, a question to the watcher or a flush has got. They share one counter, so
+    /// the numbers tell whether a flush came before an attempt.
     count: u64,
     /// The entry of the last cut that has landed.
     landed: Index,
     pub(super) sending: Sending,
+    /// Counts what the cuts delete and overwrite, to notice a mass change.
     holds: CutHolds,
 }
 
@@ -89,72 +106,86 @@ impl Cuts {
     }
 
     fn directory_of(&mut self, path: &RelPath) -> Option<&mut CutDirectory> {
-        self.directories.values_mut().find(|it| path.is_within(&it.path))
+        self.directories.values_mut().find(|directory| path.is_within(&directory.path))
     }
 
     /// Whether a service is paused.
     pub(super) fn is_pausing(&self) -> bool {
-        self.services.values().any(|it| it.attempt.as_ref().is_some_and(|it| it.is_paused))
+        self.services
+            .values()
+            .any(|service| service.attempt.as_ref().is_some_and(|attempt| attempt.is_paused))
     }
 
     /// Whether the next pass has work even without an event.
     pub(super) fn has_work(&self) -> bool {
-        self.services.values().any(|it| {
-            matches!(it.phase(), Some(Phase::Surveying | Phase::Sealing(_) | Phase::Landing(_)))
+        self.services.values().any(|service| {
+            matches!(
+                service.phase(),
+                Some(Phase::Surveying | Phase::Sealing(_) | Phase::Landing(_))
+            )
         })
     }
 
-    /// The paths that wait for a cut.
+    /// The number of paths that wait for a cut. An attempt under way counts as one at least.
     pub(super) fn pending_count(&self) -> usize {
-        let drafted: usize =
-            self.services.values().map(|it| it.draft.len().max(it.attempt.iter().len())).sum();
+        let drafted: usize = self
+            .services
+            .values()
+            .map(|service| service.draft.len().max(service.attempt.iter().len()))
+            .sum();
         drafted + self.directories.values().map(CutDirectory::mark_count).sum::<usize>()
     }
 
-    /// A flush wants cuts of all that was written at or below a path. Returns a number for [`Self::owes`].
+    /// Notes that a flush wants cuts of all that was written at or below a path. Returns its number, for [`Self::owes`].
     pub(super) fn demand(&mut self, below: &RelPath) -> u64 {
         let number = self.next_number();
         self.directories
             .values_mut()
-            .filter(|it| it.path.overlaps(below))
-            .for_each(|it| it.demanded = number);
+            .filter(|directory| directory.path.overlaps(below))
+            .for_each(|directory| directory.demanded = number);
         number
     }
 
-    /// Whether such a cut is still missing.
+    /// Whether the flush with this number still waits for a cut at or below a path.
     pub(super) fn owes(&self, below: &RelPath, number: u64) -> bool {
-        self.directories.values().any(|it| it.path.overlaps(below) && it.owes(number))
+        self.directories
+            .values()
+            .any(|directory| directory.path.overlaps(below) && directory.owes(number))
     }
 
-    /// The directories that will get no such cut, because their cuts keep failing, and why.
+    /// The directories in which the flush with this number will get no cut, because cuts keep failing, and the causes.
     pub(super) fn refusals(
         &self,
         below: &RelPath,
         number: u64,
     ) -> impl Iterator<Item = (&RelPath, CutTrouble)> {
-        let concerned = self.directories.values().filter(|it| it.path.overlaps(below));
-        concerned.filter_map(move |it| Some((&it.path, it.refusal(number)?)))
+        let concerned =
+            self.directories.values().filter(|directory| directory.path.overlaps(below));
+        concerned.filter_map(move |directory| Some((&directory.path, directory.refusal(number)?)))
     }
 
     /// How a service may have written a file since it was last read; `None` if its times prove its bytes.
     pub(super) fn doubt_about(&self, ino: u64) -> Option<IoMode> {
-        self.services.values().find_map(|it| it.doubts.mode_of(ino))
+        self.services.values().find_map(|service| service.doubts.mode_of(ino))
     }
 
     /// What a flush of a path waits for, if that is a cut.
     pub(super) fn flush_delay(&self, below: &RelPath) -> Option<String> {
-        let path =
-            &self.directories.values().find(|it| it.path.overlaps(below) && it.is_urgent())?.path;
+        let path = &self
+            .directories
+            .values()
+            .find(|directory| directory.path.overlaps(below) && directory.is_urgent())?
+            .path;
         Some(format!("the next cut of {path} {}", self.services.get(path)?.progress()))
     }
 
     /// Since when a directory has changes that no cut has brought into the log.
     pub(super) fn unsent_since_ms(&self, directory: &RelPath) -> Option<u64> {
         let marked = self.directories.get(directory)?.marked_ms;
-        self.services.get(directory).and_then(|it| it.draft.since_ms).or(marked)
+        self.services.get(directory).and_then(|service| service.draft.since_ms).or(marked)
     }
 
-    /// How the cuts of a service are getting on, unless they are off.
+    /// How the cuts of a service are getting on. While they are off, only the trouble that turned them off is reported.
     pub(super) fn status(&self, directory: &RelPath, now_ms: u64) -> Option<CutStatus> {
         let status = self.services.get(directory)?.status(now_ms);
         (self.directories.contains_key(directory) || status.trouble.is_some()).then_some(status)
@@ -174,14 +205,14 @@ impl Cuts {
         !self.directories.is_empty()
     }
 
-    /// Whether a turn of this node is not sent yet, with or without cuts.
+    /// Whether the log may still lack changes from a turn of this node, with or without cuts.
     pub(super) fn has_turns(&self) -> bool {
         !self.services.is_empty()
     }
 
     /// Whether the next cut may find changes at a path.
     pub(super) fn may_find_changes(&self, path: &RelPath) -> bool {
-        self.directories().any(|it| path.is_within(it) && self.unsent_since_ms(it).is_some())
+        self.directories().any(|top| path.is_within(top) && self.unsent_since_ms(top).is_some())
     }
 
     /// The directories that send no single files, because cuts are about to be on again.
@@ -189,14 +220,14 @@ impl Cuts {
         &self.returning
     }
 
-    /// Whether the rows follow the cut of this entry anyway.
+    /// Whether this entry has a cut of this host's own draft, from which `landing` writes the rows.
     pub(super) fn has_landed(&self, index: Index) -> bool {
         self.landed == index
     }
 
     /// The names in a directory at or below which the next cuts have entries.
     pub(super) fn drafted_names_in(&self, directory: &RelPath) -> impl Iterator<Item = Name> {
-        self.services.values().flat_map(|it| it.draft.names_in(directory))
+        self.services.values().flat_map(|service| service.draft.names_in(directory))
     }
 
     /// A file that a cut of a directory has carried while it was open, in spite of the rule `open=skip`.
@@ -204,14 +235,14 @@ impl Cuts {
         self.services.get(directory)?.unskipped.as_ref()
     }
 
-    /// Has the next cut look at a path, if it is in a directory with cuts.
+    /// Asks the next cut to look at a path, if that is in a directory with cuts.
     pub(super) fn mark(&mut self, path: RelPath, mark: impl Into<CutMark>, now_ms: u64) {
         if let Some(directory) = self.directory_of(&path) {
             directory.mark(path, mark.into(), now_ms);
         }
     }
 
-    /// The same for a path at which the rows do not match the log.
+    /// Marks a path at which the rows do not match the log, and remembers it in case cuts end before one has covered it.
     pub(super) fn mark_uneven(&mut self, path: RelPath, now_ms: u64) {
         if let Some(directory) = self.directory_of(&path) {
             directory.uneven.insert(path.clone());
@@ -224,12 +255,13 @@ impl Cuts {
         self.asker_of(number).is_some()
     }
 
+    /// The directory of the service that has put the question with this number to the watcher.
     fn asker_of(&self, number: u64) -> Option<&RelPath> {
-        let has_asked = |it: &&ServiceCuts| match it.phase() {
+        let has_asked = |service: &&ServiceCuts| match service.phase() {
             Some(Phase::Marking(asked) | Phase::Confirming(asked)) => *asked == number,
             _ => false,
         };
-        self.services.values().find(has_asked).map(|it| &it.directory)
+        self.services.values().find(has_asked).map(|service| &service.directory)
     }
 
     /// Lets all services run, because the node stops. Returns the answers for their supervisors.
@@ -241,20 +273,24 @@ impl Cuts {
         self.services.values_mut().flat_map(release).collect()
     }
 
+    /// Whether an attempt is called for: by a flush, by new marks, or by the draft that a failed attempt has left.
     fn has_changes_to_cut(&self, service: &ServiceCuts) -> bool {
-        self.directories.get(&service.directory).is_some_and(|it| {
-            it.is_urgent() || it.marked_ms.is_some() || service.draft.since_ms.is_some()
+        self.directories.get(&service.directory).is_some_and(|noted| {
+            noted.is_urgent() || noted.marked_ms.is_some() || service.draft.since_ms.is_some()
         })
     }
 
     /// When [`CutEvent::Pass`] is due without another event.
     pub(super) fn deadline(&self, now_ms: u64) -> Option<u64> {
-        let is_busy = |it: &ServiceCuts| {
-            it.switch.is_under_way() || it.attempt.is_some() || self.has_changes_to_cut(it)
+        let is_busy = |service: &ServiceCuts| {
+            service.switch.is_under_way()
+                || service.attempt.is_some()
+                || self.has_changes_to_cut(service)
         };
-        let answers = self.services.values().filter_map(|it| it.supervisor.answer_ms());
-        let idle = self.services.values().filter(|it| it.attempt.is_none());
-        let readings = idle.filter_map(|it| it.doubts.due_ms());
+        let answers = self.services.values().filter_map(|service| service.supervisor.answer_ms());
+        // Files in doubt are reread only from the start of an attempt, so their times do not count during one.
+        let idle = self.services.values().filter(|service| service.attempt.is_none());
+        let readings = idle.filter_map(|service| service.doubts.due_ms());
         let tick = self.services.values().any(is_busy).then_some(now_ms + TICK_MS);
         answers.chain(readings).chain(tick).chain(self.holds.deadline(now_ms)).min()
     }

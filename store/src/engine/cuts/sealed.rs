@@ -1,4 +1,5 @@
-//! A cut whose files are secured, as it is handed over to be sent.
+//! A finished cut, as it is handed over to be sent: the steps that turn the log's tree into the paused directory, and
+//! where the bytes of each file are.
 
 use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
@@ -14,13 +15,14 @@ use crate::contents::CutCopy;
 #[derive(Debug)]
 pub(in crate::engine) struct SealedCut {
     pub(in crate::engine) directory: RelPath,
-    /// The token of the turn.
+    /// The token of the turn. The log refuses the cut if another turn has begun.
     pub(in crate::engine) token: Index,
-    /// When its pause ended, in milliseconds since 1970. An attempt without a pause has none.
+    /// When its pause ended, in milliseconds since 1970. The entry bears this time, so that a restore to a time has no
+    /// later writes. An attempt without a pause has none.
     pub(in crate::engine) paused_ms: Option<u64>,
     /// Any number of `Put`, `Remove`, `Rename`, `Attributes` and `DirectoryTime`, as in a transaction.
     pub(in crate::engine) steps: Vec<Step<CutContent>>,
-    /// Operations for the entry at which the cut takes effect.
+    /// Operations for the entry at which the cut takes effect. They keep or pin the former cut.
     pub(in crate::engine) companions: Vec<Op>,
 }
 
@@ -29,21 +31,22 @@ pub(in crate::engine) struct SealedCut {
 pub(in crate::engine) enum CutContent {
     /// A directory, a symlink, or a small file with its bytes.
     Here(Incoming),
-    /// A file that has to be offered. It can be small, if the cut has many.
+    /// A file that the peers have to fetch first. It can be small, if the cut has more small files than the log may
+    /// carry.
     File(CutFile),
 }
 
-/// A file that is not hashed yet.
+/// A file that has to be offered to the peers. The offer computes its hash.
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct CutFile {
-    /// Its copy, which stays until the cut has ended. `None`: it is read at its path.
+    /// Its copy, which stays until the cut has ended. `None`: it is read in the folder, and a change spoils the cut.
     pub(in crate::engine) copy: Option<CutCopy>,
-    /// Of the copy, or else of the file.
+    /// The metadata of the copy, or else of the file. The offer fails if it finds others.
     pub(in crate::engine) stat: Stat,
     pub(in crate::engine) attributes: Attributes,
-    /// Whether the service had it open for writing.
+    /// Whether the service had it open for writing. Such a file does not count towards a mass overwrite.
     pub(in crate::engine) is_open: bool,
-    /// See [`OfferRequest::basis`](crate::contents::OfferRequest::basis).
+    /// The version of which it is an edit. Receivers can then update a spare copy instead of writing a whole new file.
     pub(in crate::engine) basis: Option<ContentId>,
     /// If the copy is a patch: the version that it leads to, and the size of that.
     pub(in crate::engine) patched: Option<(ContentId, u64)>,

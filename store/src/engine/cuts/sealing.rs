@@ -1,4 +1,8 @@
-//! Makes the steps of a cut from its draft.
+//! Turns the draft of a cut into steps for the log, which is called *sealing*.
+//!
+//! The *draft* lists the paths at which a service's directory may differ from the log, with the copies that were made
+//! for them. Sealing compares each with the log once more, and `plan` orders the differences as puts, renames and
+//! removals. A large draft is sealed over several passes, so that the engine can renew locks in between.
 
 use std::ops::Bound;
 
@@ -37,28 +41,36 @@ const ANNOUNCED_MS: u64 = 5_000;
 /// The entries of a draft that are compared with the log so far.
 #[derive(Debug, Default)]
 pub(super) struct Sealing {
+    /// The path after which the next pass goes on.
     last: Option<RelPath>,
     changes: PathChanges<CutContent>,
     /// The files whose contents the log lacks, although the draft has relied on them.
     needed: Vec<RelPath>,
 }
 
+/// How long a lock has to last so that it does not expire while the nodes apply this cut, during which they renew none.
 fn least_ttl_ms(service: &ServiceCuts) -> u64 {
     u64::try_from(service.draft.len())
         .map_or(TTL_MS_MAX, |paths| (paths / PATHS_PER_MS).min(TTL_MS_MAX))
 }
 
 impl Step<'_> {
-    /// Whether a draft may have more than news for the rows.
+    /// Whether a draft may change the log, so that the service has to be paused. Otherwise only the rows are behind.
     pub(super) fn differs_from_log(
         &mut self,
         service: &mut ServiceCuts,
     ) -> Result<bool, Interruption> {
+        // A path could not be surveyed, or a file has new bytes.
+        if service.draft.has_gaps || service.draft.present().any(|(_, entry)| entry.has_new_bytes())
+        {
+            return Ok(true);
+        }
+        // A draft that is too large for a trial in one pass counts as different.
         let mut sealing = Sealing::default();
-        Ok(service.draft.has_gaps
-            || service.draft.present().any(|(_, it)| it.has_new_bytes())
-            || !self.seal_paths(service, &mut sealing)?
-            || self.steps_of(service, sealing).is_none_or(|it| !it.is_empty()))
+        if !self.seal_paths(service, &mut sealing)? {
+            return Ok(true);
+        }
+        Ok(self.steps_of(service, sealing).is_none_or(|steps| !steps.is_empty()))
     }
 
     /// Whether the locks of all services last while the nodes apply the cut.
@@ -69,11 +81,12 @@ impl Step<'_> {
             .services()
             .all()
             .iter()
-            .filter_map(|it| self.view.index().locks().get(it.running()?.token));
+            .filter_map(|record| self.view.index().locks().get(record.running()?.token));
         locks.all(|lock| lock.ttl_ms >= least_ttl_ms(service))
     }
 
-    /// The draft is secured and synced.
+    /// Asks all supervisors to lengthen their locks, if the cut is so large that the shortest lock could expire while
+    /// it is applied. That would stop a healthy service.
     pub(super) fn announce_cut(&mut self, service: &mut ServiceCuts) {
         // A lock that is still long from an earlier cut is running out, so this does not ask how long it is.
         if least_ttl_ms(service) > *LOCK_TTL_MS.start() {
@@ -85,7 +98,9 @@ impl Step<'_> {
 
     /// Seals the next paths, and sends the cut after the last.
     pub(super) fn seal_cut(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
-        let Some(Phase::Sealing(sealing)) = service.attempt.as_mut().map(|it| &mut it.phase) else {
+        let Some(Phase::Sealing(sealing)) =
+            service.attempt.as_mut().map(|attempt| &mut attempt.phase)
+        else {
             return Ok(());
         };
         let mut sealing = std::mem::take(sealing);
@@ -94,6 +109,7 @@ impl Step<'_> {
             return Ok(());
         }
         let steps = self.steps_of(service, sealing).ok_or(Interruption::Log)?;
+        // The log has this state already, so only the rows are written.
         if steps.is_empty() {
             self.land_draft(service);
             return Ok(());
@@ -101,31 +117,34 @@ impl Step<'_> {
         let cut = SealedCut {
             directory: service.directory.clone(),
             token: service.token,
-            paused_ms: service.attempt.as_ref().and_then(|it| it.paused_wall_ms),
+            paused_ms: service.attempt.as_ref().and_then(|attempt| attempt.paused_wall_ms),
             steps,
             companions: Vec::new(),
         };
-        // A cut does not wait for the answers, so the room is asked for before it matters.
+        // The other hosts' room for old versions decides what counts as a mass overwrite. A cut does not wait for their
+        // answers, so they are asked before it matters.
         self.effect(CutEffect::AskForRoom);
         self.then(&service.directory, Task::Send(cut));
         Ok(())
     }
 
-    /// Weighs a sealed cut, and begins to send it.
+    /// Checks a sealed cut for mass deletions and overwrites, and begins to send it.
     pub(super) fn send_cut(
         &mut self,
         service: &mut ServiceCuts,
         mut cut: SealedCut,
     ) -> Result<(), Fatal> {
         self.weigh_cut(&mut cut, &service.draft)?;
-        if self.view.holds(Condition::AfterOutage)
+        // A power outage may have damaged what the service had not synced. So the first cut after it asks the history
+        // to keep the one before, the last that is known to be whole. A companion would keep or pin that one already.
+        if self.view.meets(Condition::AfterOutage)
             && service.pace.status().count == 0
             && cut.companions.is_empty()
         {
-            // A power outage may have damaged what the service had not synced.
             cut.companions.push(Op::Snapshot(SnapshotChange::KeepCuts));
         }
         service.enter(Phase::Sending);
+        // A service has only one cut on its way.
         self.abandon_cut(&cut.directory);
         self.effect(CutEffect::Send(cut));
         Ok(())
@@ -147,7 +166,7 @@ impl Step<'_> {
             let record = self.view.index().record_at(path)?;
             let mut after = None;
             if let Some(entry) = entry {
-                // A rule may have come after the survey.
+                // An ignore rule may have come after the survey, and the file must not be sent in spite of it.
                 if self.is_ignored_in_cut(
                     &service.draft,
                     path,
@@ -160,18 +179,21 @@ impl Step<'_> {
                 after = self
                     .source_of(path, entry, is_open)?
                     .map(|source| (state_of(entry, record.as_ref()), source));
-                sealing.needed.extend(after.is_none().then(|| path.clone()));
+                if after.is_none() {
+                    sealing.needed.push(path.clone());
+                }
             }
-            let before = record.map(|it| PathState {
-                is_directory: it.body == Body::Directory,
-                attributes: it.attributes,
+            let before = record.map(|record| PathState {
+                is_directory: record.body == Body::Directory,
+                attributes: record.attributes,
             });
             sealing.changes.insert(path.clone(), PathChange { before, after });
         }
         Ok(false)
     }
 
-    /// `None` if contents are needed that the draft lacks. Those are wanted from then on.
+    /// Plans the steps. Returns `None` if the draft has relied on contents that the log lacks, or that no rename can
+    /// bring to their paths. The next job then copies those files.
     fn steps_of(
         &self,
         service: &mut ServiceCuts,
@@ -179,6 +201,7 @@ impl Step<'_> {
     ) -> Option<Vec<files::Step<CutContent>>> {
         let Sealing { changes, mut needed, .. } = sealing;
         let index = self.view.index().position().index;
+        // Renames that form a cycle need a temporary name.
         match plan(changes, |number| {
             service.directory.join(&Name::made(format!(".pickbox-moving.{index}.{number}")))
         }) {
@@ -191,19 +214,22 @@ impl Step<'_> {
                 entry.origin = None;
                 entry.bytes = DraftBytes::Wanted(None);
             }
+            // Otherwise the next survey would find the same rename again.
             service.draft.unmovable.insert(path);
         }
         None
     }
 
+    /// Where the content of an entry comes from: the log, or this cut. `None` if neither has it.
     fn source_of(
         &self,
         path: &RelPath,
         entry: &DraftEntry,
         is_open: bool,
     ) -> Result<Option<ContentSource<CutContent>>, Fatal> {
+        // A content that travels in the step itself, unless the log has the same at this path.
         let here = |body: Body, inline| -> Result<_, Fatal> {
-            if self.view.index().record_at(path)?.is_some_and(|it| it.body == body) {
+            if self.view.index().record_at(path)?.is_some_and(|record| record.body == body) {
                 return Ok(Some(ContentSource::Logged(path.clone())));
             }
             Ok(Some(ContentSource::New(CutContent::Here(Incoming {
@@ -212,43 +238,48 @@ impl Step<'_> {
                 inline,
             }))))
         };
+        // A directory or a symlink.
         if let Some(body) = entry.seen.body.clone() {
             return here(body, None);
         }
-        let (copy, stat) = match (entry.secured().map(|it| (&it.bytes, it.stat)), &entry.origin) {
-            (Some((SecuredBytes::Memory(bytes), _)), _) => {
-                let size = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
-                return here(
-                    Body::File { size, content: ContentId::of(bytes) },
-                    Some(bytes.clone()),
-                );
-            }
-            (Some((SecuredBytes::Patch(made), _)), _) => {
-                let version = made.opened.version;
-                let size = made.size;
-                if content_of(self.view.index().record_at(path)?.as_ref()) == Some(version) {
-                    return Ok(Some(ContentSource::Logged(path.clone())));
+        let (copy, stat) =
+            match (entry.secured().map(|secured| (&secured.bytes, secured.stat)), &entry.origin) {
+                (Some((SecuredBytes::Memory(bytes), _)), _) => {
+                    let size = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
+                    return here(
+                        Body::File { size, content: ContentId::of(bytes) },
+                        Some(bytes.clone()),
+                    );
                 }
-                return Ok(Some(ContentSource::New(CutContent::File(CutFile {
-                    copy: Some(made.file.place.clone()),
-                    stat: made.file.stat,
-                    attributes: entry.seen.attributes(),
-                    is_open,
-                    basis: None,
-                    patched: Some((version, size)),
-                }))));
-            }
-            (Some((SecuredBytes::Copy(copy), _)), _) => (Some(copy.place.clone()), copy.stat),
-            (Some((SecuredBytes::InPlace, stat)), _) => (None, stat),
-            (_, Some(origin))
-                if !entry.has_new_bytes()
-                    && content_of(self.view.index().record_at(&origin.path)?.as_ref())
-                        == Some(origin.content) =>
-            {
-                return Ok(Some(ContentSource::Logged(origin.path.clone())));
-            }
-            _ => return Ok(None),
-        };
+                (Some((SecuredBytes::Patch(made), _)), _) => {
+                    let version = made.opened.version;
+                    let size = made.size;
+                    // No block has changed.
+                    if content_of(self.view.index().record_at(path)?.as_ref()) == Some(version) {
+                        return Ok(Some(ContentSource::Logged(path.clone())));
+                    }
+                    return Ok(Some(ContentSource::New(CutContent::File(CutFile {
+                        copy: Some(made.file.place.clone()),
+                        stat: made.file.stat,
+                        attributes: entry.seen.attributes(),
+                        is_open,
+                        basis: None,
+                        patched: Some((version, size)),
+                    }))));
+                }
+                (Some((SecuredBytes::Copy(copy), _)), _) => (Some(copy.place.clone()), copy.stat),
+                (Some((SecuredBytes::InPlace, stat)), _) => (None, stat),
+                // The file was not copied because the log had its content. That has to be true still.
+                (_, Some(origin))
+                    if !entry.has_new_bytes()
+                        && content_of(self.view.index().record_at(&origin.path)?.as_ref())
+                            == Some(origin.content) =>
+                {
+                    return Ok(Some(ContentSource::Logged(origin.path.clone())));
+                }
+                _ => return Ok(None),
+            };
+        // With a basis, receivers can update a spare copy instead of writing the whole file.
         let edited = self
             .view
             .rows()
@@ -266,13 +297,15 @@ impl Step<'_> {
     }
 }
 
+/// The kind and attributes that the cut gives a path. A directory keeps the log's time if its own only stands for that
+/// one, being a few steps later, so that this is not sent as a change.
 fn state_of(entry: &DraftEntry, record: Option<&Record>) -> PathState {
     let stat = &entry.seen.stat;
     let mut attributes = entry.seen.attributes();
     let is_directory = stat.kind == Kind::Directory;
     if is_directory {
         attributes.mtime = record
-            .map(|it| it.attributes.mtime)
+            .map(|record| record.attributes.mtime)
             .filter(|logged| stands_for(stat.mtime, *logged))
             .unwrap_or(stat.mtime);
     }

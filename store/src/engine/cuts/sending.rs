@@ -1,8 +1,11 @@
-//! Brings sealed cuts into the log.
+//! Brings finished (*sealed*) cuts into the log.
 //!
-//! First the files of a cut are offered, until a majority holds each. Then its steps are proposed, one part to an
-//! entry. A cut advances only by the entries that are applied, so a refused or superseded proposal needs no handling:
-//! the same part is drafted again.
+//! First the files of a cut are offered, until a majority holds each: the log must not name a content that the loss of
+//! one host would take with it. Then its steps are proposed, one *part* to an entry. The log only collects the parts,
+//! and the cut takes effect with the last. A cut advances only by the entries that are applied, so a refused or
+//! superseded proposal needs no handling: the same part is drafted again.
+//!
+//! `outgoing` has the state of one cut on its way.
 
 mod outgoing;
 
@@ -29,6 +32,7 @@ use crate::engine::fatal::Fatal;
 pub(in crate::engine) struct Sending {
     /// In the order in which they get their next entry.
     cuts: VecDeque<OutgoingCut>,
+    /// Cuts are numbered, so that a part of an abandoned one is not taken for a part of its successor.
     last_number: u64,
 }
 
@@ -48,7 +52,8 @@ impl Sending {
         self.cuts.iter().any(OutgoingCut::is_ready)
     }
 
-    /// The next entry of such a cut. The services alternate.
+    /// The next entry of a cut whose files a majority holds. The services alternate, so that a large cut delays no
+    /// other.
     pub(in crate::engine) fn next_entry(&mut self, quorum: &Quorum) -> Option<CutEntry> {
         let mut cut = self.take(OutgoingCut::is_ready)?;
         let entry = cut.next_entry(quorum);
@@ -56,7 +61,7 @@ impl Sending {
         Some(entry)
     }
 
-    /// The members may have changed. Returns the offers of all cuts.
+    /// Waits again for the files whose holders are no majority of these members. Returns the offers of all cuts.
     pub(in crate::engine) fn regroup(&mut self, quorum: &Quorum) -> Vec<Ticket> {
         self.cuts.iter_mut().for_each(|cut| cut.regroup(quorum));
         self.cuts.iter().flat_map(OutgoingCut::tickets).collect()
@@ -72,8 +77,8 @@ impl Sending {
 }
 
 impl Cuts {
-    /// Gives up all cuts, because a proposal of this node was decided without a known outcome. Returns the offers that
-    /// have to end.
+    /// Gives up all cuts, because a proposal of this node was decided without a known outcome, so that it is unknown
+    /// which parts the log has. Returns the offers that have to end.
     pub(in crate::engine) fn give_up_sending(&mut self) -> Vec<Ticket> {
         let mut offers = Vec::new();
         for cut in std::mem::take(&mut self.sending.cuts) {
@@ -83,7 +88,7 @@ impl Cuts {
         offers
     }
 
-    /// The sealed cut of a directory will not take effect.
+    /// Leaves word for the attempt in a directory that its cut will not take effect.
     fn not_sent(&mut self, directory: &RelPath, why: SendFailure) {
         if let Some(directory) = self.directory_of(directory) {
             directory.send_failure = Some(why);
@@ -92,7 +97,8 @@ impl Cuts {
 }
 
 impl Step<'_> {
-    /// Stops sending the cut of a directory. If its last part was proposed, it may take effect all the same.
+    /// Stops sending the cut of a directory. If its last part was proposed, it may take effect all the same, so the
+    /// peers have to keep its files until that is decided.
     pub(super) fn abandon_cut(&mut self, directory: &RelPath) {
         let Some(cut) = self.cuts.sending.take(|cut| cut.directory == *directory) else { return };
         if cut.is_proposed() {
@@ -110,10 +116,11 @@ impl Step<'_> {
     pub(super) fn cut_lacks_room(&self, directory: &RelPath) -> bool {
         let cuts = self.cuts.sending.cuts.iter().filter(|cut| cut.directory == *directory);
         cuts.flat_map(OutgoingCut::full_nodes).any(|(ticket, full)| {
-            // This node stores a copy only if the majority needs it.
+            // This node stores a copy only if the majority needs it, so its own lack of room always counts. That of
+            // others counts if the rest are no majority, or if they would be one but make no progress.
             full.contains(&self.view.me())
                 || !self.view.quorum().satisfied(|node| !full.contains(&node))
-                || self.view.holds(Condition::OfferStalls(*ticket))
+                || self.view.meets(Condition::OfferStalls(*ticket))
         })
     }
 
@@ -139,19 +146,23 @@ impl Step<'_> {
                     stat,
                 );
             }
+            // The holders are no majority, or not any more.
             ContentEvent::Held { .. } | ContentEvent::NoLongerHeld(_) => cut.await_again(ticket),
             ContentEvent::Refused { peer, .. } => cut.note_full(ticket, peer),
+            // The file has changed or cannot be read, so its bytes from the pause are gone.
             _ => cut.spoil(ticket),
         }
+        // The cut has dropped the offer, since another one has the same content.
         if !cut.has_offer(ticket) {
             self.effect(CutEffect::EndOffer(ticket));
         }
         self.end_spoiled_cuts();
     }
 
-    /// Reports the cuts that have failed, except one that the proposal in flight may still complete.
+    /// Ends the cuts with a file that has changed or cannot be read. One that the proposal in flight may still complete
+    /// is left alone: the next attempt could not know which tree it starts from.
     pub(super) fn end_spoiled_cuts(&mut self) {
-        let is_idle = !self.view.holds(Condition::Proposing);
+        let is_idle = !self.view.meets(Condition::Proposing);
         let decided = self.cuts.sending.cuts.iter().filter(|cut| is_idle || !cut.is_proposed());
         let spoiled =
             decided.filter_map(|cut| Some((cut.directory.clone(), cut.failure()?.clone())));
@@ -166,21 +177,28 @@ impl Step<'_> {
         let Some(mut cut) = self.cuts.sending.take(|cut| cut.directory == part.directory) else {
             return Ok(());
         };
-        match (self.view.holds(Condition::Live) && cut.has_part(part), outcome) {
+        // A part can also be of an abandoned cut. One that is replayed at a start is from a former run, whatever its
+        // number.
+        let is_of_this_cut = self.view.meets(Condition::Live) && cut.has_part(part);
+        match (is_of_this_cut, outcome) {
+            // The log has collected the part, and more follow.
             (true, Outcome::Nothing) => {
                 cut.advance(part);
                 self.cuts.sending.cuts.push_back(cut);
             }
+            // The last part: the cut has taken effect.
             (true, Outcome::Transacted) => {
                 self.end_offers_of(&cut);
                 self.cut_landed(&cut.directory)?;
             }
-            // If an abandoned cut has taken effect, the steps of this one start from the wrong tree.
+            // The log has refused this cut. Or an abandoned one has taken effect, and the steps of this one start from
+            // the wrong tree.
             (true, _) | (false, Outcome::Transacted) => {
                 log::info!("event=cut_not_applied path=\"{}\" outcome={outcome:?}", cut.directory);
                 self.end_offers_of(&cut);
                 self.cuts.not_sent(&cut.directory, SendFailure::Log);
             }
+            // The other cut's part has left the tree as it was.
             (false, _) => self.cuts.sending.cuts.push_back(cut),
         }
         Ok(())

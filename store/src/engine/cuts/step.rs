@@ -1,48 +1,48 @@
-//! Leads an event to the service that it concerns, and collects the effects.
+//! Leads an event to the service that it concerns, and collects the effects that the engine has to carry out.
 //!
-//! Some work reads what the effects before it have changed, such as the row of a directory that has just landed. Such
-//! work is a [`Task`], which waits in line with the effects.
+//! The machine of cuts changes nothing outside itself. But some of its work reads what the effects before it have
+//! changed: the row of a file needs the row of its directory, for example. Such work is a [`Task`], which waits in line
+//! with the effects and runs only when those before it are done.
 
 use std::mem::Discriminant;
 
 use pickbox_raft_core::ids::Index;
-use pickbox_types::cuts::doubts::CutDoubts;
+
 use pickbox_types::cuts::marks::CutMark;
 use pickbox_types::name::RelPath;
 
 use super::Cuts;
-use super::draft::CutDraft;
+use super::doubts::EndedCuts;
 use super::ports::{CutEffect, CutEvent};
 use super::sealed::SealedCut;
-use super::service::{Habits, Phase, ServiceCuts};
+use super::service::{Phase, ServiceCuts};
 use super::view::CutView;
 use crate::engine::fatal::Fatal;
 
 /// The rest of a step, for one service.
 #[derive(Debug)]
 pub(super) enum Task {
-    /// Take the next step towards the mode that is wanted.
+    /// Take the next step towards turning cuts on or off, if that is wanted.
     Switch,
-    /// Take the next step of the attempt.
+    /// Take the next step of the attempt to take a cut, or begin one.
     Advance,
-    /// The same, unless it is still in this phase, and so waits for an event.
+    /// Take a further step if the attempt has left this phase. If it has not, it waits for an event, and would loop.
     AdvanceFrom(Option<Discriminant<Phase>>),
-    /// Tell the log and the supervisor what is due.
+    /// Tell the log whether the last cut is too old for a takeover, and answer a supervisor that has waited long enough.
     Report,
-    /// Survey up to so many paths.
+    /// Compare up to so many marked paths with the log. The limit ends the pass in time to renew locks.
     Survey(usize),
+    /// Check a finished cut for mass changes, and begin to send it.
     Send(SealedCut),
-    /// Write up to so many rows.
+    /// Write up to so many rows of a cut that the log has.
     Land(usize),
-    /// Follow the log, in which this turn of the service is unsent now.
+    /// Adjust to the log. It has this token for the turn whose changes this host still has to send, if there is one.
     Follow(Option<Index>),
     /// Turn cuts off, and forget the service unless its turn `goes_on`.
-    End {
-        goes_on: bool,
-    },
-    /// Have the files in doubt compared like any others, now that cuts are off.
-    HandOver(Box<(CutDoubts, Habits, CutDraft)>),
-    /// Take up this unsent turn.
+    End { goes_on: bool },
+    /// Cuts are off now: reread the files whose times may hide a late write, so that they are sent as ordinary edits.
+    HandOver(Box<EndedCuts>),
+    /// Take up the turn with this token, and its cuts if they are on.
     Begin(Index),
 }
 
@@ -52,15 +52,15 @@ enum Item {
     Task(RelPath, Task),
 }
 
-/// What is left to do about an event. [`Cuts::next_effect`] takes it apart.
+/// What is left to do about an event. [`Cuts::next_effect`] works through it.
 #[derive(Debug)]
 #[must_use]
 pub(in crate::engine) struct Agenda {
-    /// The next one is the last.
+    /// A stack, so that what a task adds comes before the items that were already waiting.
     items: Vec<Item>,
 }
 
-/// The cuts at work.
+/// The machine at work on one event or task, with the effects and tasks that this has produced so far.
 pub(super) struct Step<'a> {
     pub(super) cuts: &'a mut Cuts,
     pub(super) view: &'a mut dyn CutView,
@@ -119,7 +119,8 @@ impl<'a> Step<'a> {
         self.cuts.mark(path, mark, self.now_ms);
     }
 
-    /// Works on one service, and then sends the answers that its supervisor has got.
+    /// Works on one service, and then sends the answers that its supervisor has got. The service is taken out of the map
+    /// meanwhile, so that `work` can borrow both. Nothing happens if an earlier task has ended its turn.
     pub(super) fn with_service(
         &mut self,
         directory: &RelPath,
@@ -128,6 +129,7 @@ impl<'a> Step<'a> {
         let Some((directory, mut service)) = self.cuts.services.remove_entry(directory) else {
             return Ok(());
         };
+        // The answers go out even after an error, since a paused service waits for them.
         let result = work(self, &mut service);
         for (request, answer) in service.supervisor.take_answers() {
             self.effect(CutEffect::Answer(request, answer));
@@ -141,6 +143,8 @@ impl<'a> Step<'a> {
             CutEvent::Pass => {
                 self.review_holds();
                 for directory in self.cuts.services.keys().cloned().collect::<Vec<_>>() {
+                    // No attempt runs during a switch. And an attempt can ask for a pause only as the answer to the
+                    // supervisor's waiting message, so it comes before `Report`, which may use that answer up.
                     for task in [Task::Switch, Task::Advance, Task::Report] {
                         self.then(&directory, task);
                     }
@@ -177,10 +181,14 @@ impl<'a> Step<'a> {
                 let result = step.survey_next(service, most);
                 step.end_interrupted(service, result)
             }),
-            Task::Send(cut) => self.with_service(directory, |step, it| step.send_cut(it, cut)),
-            Task::Land(most) => self.with_service(directory, |step, it| step.land_next(it, most)),
+            Task::Send(cut) => {
+                self.with_service(directory, |step, service| step.send_cut(service, cut))
+            }
+            Task::Land(most) => {
+                self.with_service(directory, |step, service| step.land_next(service, most))
+            }
             Task::Follow(token) => {
-                self.with_service(directory, |step, it| step.follow_turn(it, token))
+                self.with_service(directory, |step, service| step.follow_turn(service, token))
             }
             Task::End { goes_on } => self.end_turn_or_cuts(directory, goes_on),
             Task::HandOver(ended) => self.hand_over_doubts(directory, *ended),

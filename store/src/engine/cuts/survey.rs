@@ -1,7 +1,12 @@
-//! Compares marked paths with their rows and with the log, and notes the differences in the draft.
+//! Compares the paths that may have changed with their rows and with the log, and notes the differences for the next
+//! cut.
 //!
-//! Before the pause the directory may change meanwhile. Each such change brings another mark, so the survey in the pause
-//! corrects what an earlier one got wrong.
+//! Such a path has a *mark*, whose `Suspicion` says how far the file's times can be trusted. The comparison is the
+//! *survey*, and the list of differences is the *draft*. A survey reads metadata only; a job copies the bytes
+//! afterwards.
+//!
+//! A survey runs before the service is paused, and again in the pause. During the first the directory may change. Each
+//! such change brings another mark, so the survey in the pause corrects what an earlier one got wrong.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -41,9 +46,11 @@ struct Sight {
 
 /// What a cut has at a path.
 enum Finding {
+    /// A file, directory or symlink.
     Entry(Box<Sight>),
+    /// Nothing, so the cut deletes whatever the log has there.
     Nothing,
-    /// Whatever the log has.
+    /// The path is not for the cut to decide, so the log keeps whatever it has there.
     Exempt,
 }
 
@@ -52,13 +59,14 @@ fn failed_at(path: &RelPath) -> impl Fn(FolderError) -> Interruption {
 }
 
 impl Step<'_> {
-    /// Marks the open files that have changed without an event.
+    /// Marks the files that the service has open, or has just closed, if they may have changed. The watcher misses
+    /// writes through mappings, asynchronous writes, and those through a name that is gone.
     pub(super) fn mark_open_files(&mut self, service: &mut ServiceCuts) -> Result<(), Fatal> {
         let closed = std::mem::take(&mut service.supervisor.closed);
         if !self.cuts.covers(&service.directory) {
             return Ok(());
         }
-        let read = std::mem::take(&mut service.habits.mapped);
+        let mapped_and_read = std::mem::take(&mut service.habits.mapped);
         let has_times = self.view.folder().times_mapped_writes();
         for path in closed.iter().flat_map(|ino| service.habits.names_of(*ino)) {
             self.mark(path, Suspicion::Closed);
@@ -67,22 +75,34 @@ impl Step<'_> {
         let all = open.chain(closed.iter().map(|ino| (*ino, WriteAccess::Writes.into())));
         for (ino, OpenFile { access, io }) in all.collect::<Vec<_>>() {
             let is_mapped = access == WriteAccess::Maps;
-            service.habits.mapped.extend((is_mapped && has_times).then_some(ino));
+            // Reading a mapped file includes a sync, after which the next write changes its times. Until then, or on a
+            // file system where that does not hold, its times prove nothing.
+            if is_mapped && has_times {
+                service.habits.mapped.insert(ino);
+            }
+            let may_hide_mapped_write = is_mapped && !mapped_and_read.contains(&ino);
+            // The file is closed, so its queued writes have landed, perhaps after the last reading and under the same
+            // times.
             let has_ended_queue = !service.supervisor.open.contains_key(&ino)
                 && service.doubts.mode_of(ino) > Some(IoMode::Synchronous);
-            let suspicion = if is_mapped && !read.contains(&ino) || has_ended_queue {
+            let suspicion = if may_hide_mapped_write || has_ended_queue {
                 Suspicion::Written
             } else {
                 Suspicion::Unknown
             };
             for (id, path) in self.rows_of_inode(service, ino)? {
                 service.doubts.opened(ino, io);
-                service.draft.doubted.extend((suspicion == Suspicion::Written).then_some(ino));
+                if suspicion == Suspicion::Written {
+                    // The survey then reads it even if a renamed directory has outdated the path of the mark.
+                    service.draft.doubted.insert(ino);
+                }
                 let Some(Placed { parent, name, seen: Some(seen), .. }) =
                     self.view.rows().get(id)?
                 else {
                     continue;
                 };
+                // An open file that is surely unchanged gets no mark, or an idle service would have attempts without
+                // end.
                 if suspicion == Suspicion::Written
                     || !self.view.look(parent, &name).is_surely(|now| is_unchanged(&seen, now))
                 {
@@ -93,7 +113,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Looks at the next of at `most` so many marked paths, or has the draft secured if none is left.
+    /// Surveys the next marked path, and schedules up to `most - 1` more. If none is left, the copying begins.
     pub(super) fn survey_next(
         &mut self,
         service: &mut ServiceCuts,
@@ -102,10 +122,13 @@ impl Step<'_> {
         let Some((path, mut mark)) = service.draft.unsurveyed.pop() else {
             return self.secure_draft(service);
         };
+        // On this file system, the writer may have changed the file through a mapping and left its times as they were.
         if mark.suspicion == Suspicion::Closed && !self.view.folder().times_mapped_writes() {
             mark.suspicion = Suspicion::Written;
         }
         if let Err(why) = self.survey(service, &path, mark) {
+            // The mark must not get lost. A path that changes under the survey of a running service is left to the
+            // pause.
             self.mark(path, mark);
             if service.is_paused() || !matches!(why, Interruption::File(_, Obstacle::Changed)) {
                 return Err(why);
@@ -118,6 +141,7 @@ impl Step<'_> {
         Ok(())
     }
 
+    /// Brings the draft up to date at one path, and marks the further paths that a change there implies.
     fn survey(
         &mut self,
         service: &mut ServiceCuts,
@@ -138,38 +162,42 @@ impl Step<'_> {
             Finding::Entry(sight) => Some(sight),
             Finding::Nothing => None,
         };
-        let now = sight.as_ref().map(|it| it.stat);
+        let now = sight.as_ref().map(|sight| sight.stat);
+        // The second survey of a pause only adds the files that rows of a copied SQLite database may name.
         if service.only_adds() && !self.takes_late(path, known, now)? {
             return Ok(());
         }
-        let is_other = known.zip(now).is_none_or(|(known, now)| !known.same_inode(&now));
-        let is_even = row
+        // Something has come, gone, or been replaced by another inode.
+        let is_replaced =
+            known != now && known.zip(now).is_none_or(|(known, now)| !known.same_inode(&now));
+        let is_row_as_logged = row
             .as_ref()
             .zip(record.as_ref())
             .map_or(Ok(false), |(row, record)| self.view.rows().is_as_logged(row, record))?;
-        let is_directory = known.iter().chain(&now).any(|it| it.kind == Kind::Directory)
-            || record.as_ref().is_some_and(|it| it.body == Body::Directory);
-        if is_directory
-            && (mark.is_tree
-                || is_other && known != now
-                || !is_even && !service.draft.entries.contains_key(path))
-        {
+        let is_directory = known.iter().chain(&now).any(|stat| stat.kind == Kind::Directory)
+            || record.as_ref().is_some_and(|record| record.body == Body::Directory);
+        // A directory that is renamed or replaced raises no events for its entries. And where its row differs from the
+        // log, those below may too; once it is in the draft, they have been looked at.
+        let is_newly_uneven = !is_row_as_logged && !service.draft.entries.contains_key(path);
+        if is_directory && (mark.is_tree || is_replaced || is_newly_uneven) {
             self.mark_entries(service, path)?;
         }
         let entry = sight
             .map(|sight| self.draft_entry(service, &sight, row.as_ref(), mark.suspicion))
             .transpose()?;
         self.mark_other_names(service, path, [known, now])?;
-        if is_other
-            && known != now
+        // A name that comes or goes changes the time of its directory. The one above the service is not part of the cut.
+        if is_replaced
             && *path != service.directory
             && let Some((parent, _)) = path.split()
         {
             service.draft.unsurveyed.insert(parent, Suspicion::Attributes);
         }
+        // A path leaves the draft only if disk, row and log all agree. If just the row differs, the cut has no step for
+        // it, but the row is corrected when the cut lands.
         let is_settled = match (&entry, row, record) {
             (Some(entry), Some(Placed { seen: Some(seen), .. }), Some(record)) => {
-                is_even && is_like(entry, &seen, &record)
+                is_row_as_logged && is_like(entry, &seen, &record)
             }
             (entry, row, record) => entry.is_none() && row.is_none() && record.is_none(),
         };
@@ -185,8 +213,9 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// The first marked path that is no longer as the survey found it. A mark alone does not say so, because a walk
-    /// marks all that differs from the rows.
+    /// The first marked path that is no longer as the survey found it. This stands in for the pause of a service that
+    /// has ended. A mark alone does not prove a change, because a walk of the watcher marks all that differs from the
+    /// rows.
     pub(super) fn changed_since_survey(
         &self,
         draft: &CutDraft,
@@ -200,7 +229,8 @@ impl Step<'_> {
                 }
                 (Some(known), Found::Present(now)) => known.same_to_ctime(&now),
                 (None, Found::Absent) => true,
-                // A walk also finds what a cut leaves out.
+                // A walk also marks what a cut leaves out, such as a socket. A name that is really new has a stronger
+                // mark.
                 (None, Found::Present(_)) => path.is_root() || *mark == Suspicion::Unknown.into(),
                 _ => false,
             };
@@ -218,49 +248,63 @@ impl Step<'_> {
         path: &RelPath,
     ) -> Result<Option<Stat>, Fatal> {
         Ok(match draft.entries.get(path) {
-            Some(entry) => entry.as_ref().map(|it| it.seen.stat),
-            None => self.view.rows().at_path(path)?.and_then(|(_, row)| row.seen).map(|it| it.stat),
+            Some(entry) => entry.as_ref().map(|entry| entry.seen.stat),
+            None => {
+                self.view.rows().at_path(path)?.and_then(|(_, row)| row.seen).map(|seen| seen.stat)
+            }
         })
     }
 
-    /// Looks at a path on the disk.
+    /// Looks at a path on the disk, and decides what the cut has there.
     fn find_for_cut(
         &mut self,
         draft: &mut CutDraft,
         path: &RelPath,
         record: Option<&Record>,
     ) -> Result<Finding, Interruption> {
-        let (Some((parent, name)), false) = (path.split(), is_own(path)) else {
+        let Some((parent, name)) = path.split() else { return Ok(Finding::Exempt) };
+        // Pickbox's own files are never replicated.
+        if is_own(path) {
             return Ok(Finding::Exempt);
-        };
+        }
         self.effect(CutEffect::Surveyed(path.clone()));
         let dir = match Found::from(self.view.folder().dir(&parent)) {
             Found::Present(dir) => dir,
             Found::Absent => return Ok(Finding::Nothing),
+            // A mount only hides the files of the log, and an ignored directory need not be readable.
             Found::Unknown(error)
                 if error.errno() == Errno::XDEV
                     || self.is_ignored_in_cut(draft, &parent, true)? =>
             {
                 return Ok(Finding::Exempt);
             }
+            // Taking an unreadable directory for an empty one would delete its files on all hosts.
             Found::Unknown(error) => return Err(failed_at(path)(error)),
         };
+        // SQLite's journal and write-ahead log are not replicated. Their commits travel in the copy of the database.
         if let Some(database) = dir.database_beside(&name).known().map_err(failed_at(path))? {
             draft.unsurveyed.insert(parent.join(&database), Suspicion::Unknown);
             return Ok(Finding::Nothing);
         }
         let stat = dir.look(&name).known().map_err(failed_at(path))?;
+        // An ignore file is replicated singly, with its own guards against exposing files. If it has changed, the
+        // watcher is asked to report it in the usual way.
         if is_ignore_file(&name) && self.follows_rules_in(&dir)? {
-            if self.view.rows().at_path(path)?.and_then(|(_, row)| row.seen).map(|it| it.stat.ctime)
-                != stat.map(|it| it.ctime)
+            if self
+                .view
+                .rows()
+                .at_path(path)?
+                .and_then(|(_, row)| row.seen)
+                .map(|seen| seen.stat.ctime)
+                != stat.map(|stat| stat.ctime)
             {
                 self.effect(CutEffect::Watch(WatchRequest::Examine(path.clone())));
             }
             return Ok(Finding::Exempt);
         }
-        // The engine takes such a file out of the tree by itself.
-        let is_untracked = record.map_or(Ok(false), |it| {
-            self.is_ignored_in_cut(draft, path, it.body == Body::Directory)
+        // A file that the log has and a rule now ignores is taken out of the tree by the engine. A cut would delete it.
+        let is_untracked = record.map_or(Ok(false), |record| {
+            self.is_ignored_in_cut(draft, path, record.body == Body::Directory)
         })?;
         let nothing = if is_untracked { Finding::Exempt } else { Finding::Nothing };
         let Some(stat) = stat else { return Ok(nothing) };
@@ -268,12 +312,14 @@ impl Step<'_> {
             return Ok(nothing);
         }
         let left_out = match stat.kind {
+            // The root of another file system.
             Kind::Special if stat.dev != self.view.folder().identity().dev => LeftOut::Beyond,
             Kind::Special => LeftOut::Special,
             Kind::File if is_ignore_file(&name) && stat.size > IGNORE_BYTES_MAX => {
                 LeftOut::LongRules
             }
-            // A cut without the new file would be a state that never existed.
+            // Rules that cannot be decoded may be meant to keep this new file private, so it must not be sent. But a cut
+            // without it would be a state that never existed, so the attempt fails.
             Kind::File | Kind::Symlink
                 if record.is_none()
                     && !is_ignore_file(&name)
@@ -282,6 +328,7 @@ impl Step<'_> {
                 self.effect(CutEffect::LeaveOut(path.clone(), LeftOut::UndecodableRules));
                 return Err(Interruption::File(path.clone(), Obstacle::Unreadable));
             }
+            // The log cannot take this path, and the cut would be incomplete without it.
             _ if path.checked().is_err() => {
                 return Err(Interruption::File(path.clone(), Obstacle::Unreadable));
             }
@@ -290,13 +337,14 @@ impl Step<'_> {
             }
         };
         self.effect(CutEffect::LeaveOut(path.clone(), left_out));
-        // A mount only hides what had the name.
+        // A mount only hides what had the name, so that is not deleted.
         let is_mount = left_out == LeftOut::Beyond
             || record.is_some() && self.view.folder().mounts().points.contains(path);
         Ok(if is_mount { Finding::Exempt } else { nothing })
     }
 
-    /// Whether the ignore file of a directory is replicated as anywhere else. That of a new directory comes with the cut.
+    /// Whether the ignore file of a directory is replicated singly, which needs the log to have that directory. The
+    /// ignore file of a new directory comes with the cut.
     fn follows_rules_in(&self, dir: &Dir) -> Result<bool, Interruption> {
         Ok(self
             .view
@@ -304,7 +352,9 @@ impl Step<'_> {
             .is_known_directory(dir.path(), dir.stat_self().map_err(failed_at(dir.path()))?.ino)?)
     }
 
-    /// Whether a rule keeps a path out of the cut: one in force, one on its way, or one for its former path.
+    /// Whether a rule keeps a path out of the cut. Besides those in force, the rules count that come with this cut or
+    /// are on their way to the log, and those for its path before a directory was renamed. Otherwise a private file
+    /// would be sent just before its rule takes effect, or because its directory has moved.
     pub(super) fn is_ignored_in_cut(
         &mut self,
         draft: &CutDraft,
@@ -314,10 +364,12 @@ impl Step<'_> {
         Ok(self.view.is_ignored(path, is_dir)?
             || draft.rules.by(path, is_dir).is_some()
             || self.view.rules_to_come()?.certainly_by(path, is_dir).is_some()
-            || draft.former_path(path).map_or(Ok(false), |it| self.view.is_ignored(&it, is_dir))?)
+            || draft
+                .former_path(path)
+                .map_or(Ok(false), |former| self.view.is_ignored(&former, is_dir))?)
     }
 
-    /// Marks all that is or was in a directory.
+    /// Marks all that is or was in a directory. The names from rows, log and draft are needed to find deletions.
     fn mark_entries(
         &mut self,
         service: &mut ServiceCuts,
@@ -337,20 +389,21 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// A write through one name of a file raises no event for the others. `stats` are what the path had, and has.
+    /// Marks the other hard links of a changed file, since a write through one name raises no event for the others.
+    /// `stats` are what the path had before, and what it has now.
     fn mark_other_names(
         &mut self,
         service: &mut ServiceCuts,
         path: &RelPath,
         stats: [Option<Stat>; 2],
     ) -> Result<(), Fatal> {
-        let [known, now] = stats.map(|stat| stat.filter(|it| it.kind == Kind::File));
+        let [known, now] = stats.map(|stat| stat.filter(|stat| stat.kind == Kind::File));
         if let Some(known) = known {
             service.habits.names.remove(&(known.ino, path.clone()));
         }
         let mut others = Vec::new();
         let is_unchanged = known.zip(now).is_some_and(|(known, now)| known.same_to_ctime(&now));
-        for stat in known.iter().chain(&now).filter(|it| it.nlink > 1 && !is_unchanged) {
+        for stat in known.iter().chain(&now).filter(|stat| stat.nlink > 1 && !is_unchanged) {
             let of_row = self
                 .view
                 .rows()
@@ -371,11 +424,12 @@ impl Step<'_> {
                 self.mark(other, Suspicion::Unknown);
             }
         }
-        service.habits.names.extend(now.map(|it| (it.ino, path.clone())));
+        service.habits.names.extend(now.map(|stat| (stat.ino, path.clone())));
         Ok(())
     }
 
-    /// The entry of the draft for something on the disk. `row` is the one at its path.
+    /// The entry of the draft for something on the disk. `row` is the one at its path. This decides whether the entry
+    /// was renamed, and whether its bytes have to be read.
     fn draft_entry(
         &mut self,
         service: &mut ServiceCuts,
@@ -384,91 +438,119 @@ impl Step<'_> {
         suspicion: Suspicion,
     ) -> Result<DraftEntry, Interruption> {
         let Sight { path, stat, .. } = sight;
-        let has_inode = |row: &Placed| row.seen.as_ref().is_some_and(|it| it.stat.same_inode(stat));
+        let has_inode =
+            |row: &Placed| row.seen.as_ref().is_some_and(|seen| seen.stat.same_inode(stat));
         let is_new = !row.is_some_and(has_inode);
         let rows = self.view.rows();
+        // `own` is the row of this inode, wherever that is. It tells a renamed file from a new one.
         let elsewhere = if is_new { rows.tables()?.of_inode(stat.ino)? } else { None };
         let elsewhere = elsewhere.map_or(Ok(None), |id| rows.get(id))?;
-        let own = elsewhere.iter().chain(row).find(|it| has_inode(it));
+        let own = elsewhere.iter().chain(row).find(|row| has_inode(row));
         let seen = self.seen_for_cut(
             &mut service.draft,
             sight,
-            own.or(row).and_then(|it| it.seen.as_ref()),
+            own.or(row).and_then(|row| row.seen.as_ref()),
         )?;
         let former = service
             .draft
             .entries
             .get_mut(path)
             .and_then(Option::take)
-            .filter(|it| it.seen.stat.same_inode(stat));
+            .filter(|entry| entry.seen.stat.same_inode(stat));
         let logged = own
-            .and_then(|it| it.base.as_ref())
-            .map_or(Ok(None), |it| self.view.index().path_of(it.id))?;
+            .and_then(|row| row.base.as_ref())
+            .map_or(Ok(None), |base| self.view.index().path_of(base.id))?;
         if stat.kind != Kind::File {
+            // The ignore rules for the former path of a renamed directory still apply to its entries.
             service.draft.renamed.remove(path);
             if is_new && let Some(from) = logged {
                 service.draft.renamed.insert(path.clone(), from);
             }
             return Ok(DraftEntry { seen, origin: None, bytes: DraftBytes::Known, is_new });
         }
+        // The close of a file with queued writes counts as a write, since those land under unchanged times.
         let suspicion = own.map_or(suspicion, |_| service.doubts.weigh(stat.ino, suspicion));
-        let has_left = |from: &RelPath| {
-            from.is_within(&service.directory)
-                && !self.view.folder().look(from).may_be(|it| it.same_inode(stat))
-        };
-        let from = logged.filter(|from| {
-            let may_move = !service.draft.unmovable.contains(path) && !service.only_adds();
-            from != path && may_move && has_left(from)
-        });
+        let from = logged.filter(|from| self.counts_as_rename(service, from, path, stat));
+        // The draft has to say what the former path has now.
         if let Some(from) = &from
             && !service.draft.entries.contains_key(from)
         {
             service.draft.unsurveyed.insert(from.clone(), Suspicion::Unknown);
         }
         let origin = self.origin_at(from.unwrap_or_else(|| path.clone()), stat)?;
-        // The content that the file was last known to have, and its metadata then.
+        // The content that the file was last known to have, and its metadata then. The draft is newer than the row. A
+        // file that may hide a late write has no known content.
         let then = match &former {
             _ if service.draft.doubted.contains(&stat.ino) => None,
             Some(DraftEntry { bytes: DraftBytes::Known, origin, seen, .. }) => {
-                origin.as_ref().map(|it| (it.content, seen.stat))
+                origin.as_ref().map(|origin| (origin.content, seen.stat))
             }
             Some(_) => None,
             None => own.and_then(|row| Some((row.content()?, row.seen.as_ref()?.stat))),
         };
+        // The bytes need no reading if the log has that content, and the file was not written since.
         let is_known = then.zip(origin.as_ref()).is_some_and(|((content, then), origin)| {
             content == origin.content && is_unwritten(&then, stat, suspicion)
         });
+        // It has changed since the survey before the pause, so the next attempt does not copy it early.
         if service.is_paused()
-            && former.as_ref().is_some_and(|it| !it.seen.stat.same_content_hint(stat))
+            && former.as_ref().is_some_and(|former| !former.seen.stat.same_content_hint(stat))
         {
             service.habits.restless.insert(path.clone());
         }
-        let content = |origin: &Option<Origin>| origin.as_ref().map(|it| it.content);
+        let content = |origin: &Option<Origin>| origin.as_ref().map(|origin| origin.content);
         let bytes = match former {
+            // A commit to a write-ahead log leaves the file of its database unchanged.
             _ if is_known && has_no_new_commits(service, sight) => DraftBytes::Known,
-            Some(it) if it.has_new_bytes() || content(&it.origin) == content(&origin) => {
-                it.bytes.after_mark(stat, suspicion)
+            // The work of an earlier job is kept. A mere finding that the file equals the log is void if the origin is
+            // another.
+            Some(former)
+                if former.has_new_bytes() || content(&former.origin) == content(&origin) =>
+            {
+                former.bytes.after_mark(stat, suspicion)
             }
             _ => DraftBytes::Wanted(None),
         };
         Ok(DraftEntry { seen, origin, bytes, is_new })
     }
 
-    /// The file of the log at a path, if one with this `stat` may well have its content.
+    /// Whether the cut renames the log's file `from` to `path`, where its inode is now. That saves sending the bytes.
+    fn counts_as_rename(
+        &self,
+        service: &ServiceCuts,
+        from: &RelPath,
+        path: &RelPath,
+        stat: &Stat,
+    ) -> bool {
+        // A cut changes nothing outside its service.
+        if from == path || !from.is_within(&service.directory) {
+            return false;
+        }
+        // An earlier attempt could not plan this rename. And the second survey of a pause must not remove a name.
+        if service.draft.unmovable.contains(path) || service.only_adds() {
+            return false;
+        }
+        // The former name has to be surely gone. If it is still there, this is a hard link.
+        !self.view.folder().look(from).may_be(|there| there.same_inode(stat))
+    }
+
+    /// The file of the log at a path, if one with this `stat` may well have its content. A job then compares before it
+    /// copies. That reading would be wasted on a large file with another time, but is cheap for a small one.
     fn origin_at(&self, path: RelPath, stat: &Stat) -> Result<Option<Origin>, Fatal> {
         let Some(Record { body: Body::File { size, content }, attributes, .. }) =
             self.view.index().record_at(&path)?
         else {
             return Ok(None);
         };
-        // A version of a database can be larger than its file, and a disk may keep coarser times than the log.
+        // Sizes are not compared with the times: a version of a database includes its write-ahead log, and can be larger
+        // than its file. A disk may keep only whole seconds.
         let is_alike = stat.mtime == attributes.mtime
-            || stat.mtime.nanos == 0 && stat.mtime.secs == attributes.mtime.secs
-            || size == stat.size && size <= INLINE_BYTES_MAX;
+            || (stat.mtime.nanos == 0 && stat.mtime.secs == attributes.mtime.secs)
+            || (size == stat.size && size <= INLINE_BYTES_MAX);
         Ok(is_alike.then_some(Origin { path, content }))
     }
 
-    /// Reads all but the bytes of a regular file. `known` is what its row says.
+    /// Reads everything about an entry except the bytes of a regular file. `known` is what its row says.
     fn seen_for_cut(
         &mut self,
         draft: &mut CutDraft,
@@ -483,6 +565,7 @@ impl Step<'_> {
             }
             Kind::File | Kind::Special => None,
         };
+        // The rules of a new directory are not in force yet, but have to keep files out of this very cut.
         if body.is_none()
             && is_ignore_file(name)
             && let (_, Some(text)) =
@@ -490,12 +573,12 @@ impl Step<'_> {
         {
             draft.rules = draft.rules.with_file(dir.path().clone(), Arc::new(Rules::parse(&text)));
         }
-        let read = self.view.read_entry((dir, name, stat), body, known)?;
+        let read = self.view.read_entry(dir, name, stat, body, known)?;
         read.map_err(|obstacle| Interruption::File(path.clone(), obstacle))
     }
 }
 
-/// The names that the rows and the log have in a directory.
+/// The names that the rows and the log have in a directory, and those that are noted as not replicated.
 pub(in crate::engine) fn known_names_in(
     view: &dyn CutView,
     path: &RelPath,
@@ -520,7 +603,8 @@ fn is_like(entry: &DraftEntry, seen: &Seen, record: &Record) -> bool {
     let stat = &entry.seen.stat;
     let has_same_content = match stat.kind {
         Kind::Directory => stands_for(stat.mtime, record.attributes.mtime),
-        // Otherwise the row would keep an old change time, which counts as a change during each later pause.
+        // A link with a new change time stays in the draft. Otherwise its row would keep the old one, which would count
+        // as a change during each later pause.
         Kind::Symlink => entry.seen.body == seen.body && is_unchanged(seen, stat),
         Kind::File | Kind::Special => {
             matches!(entry.bytes, DraftBytes::Known) && is_unchanged(seen, stat)
@@ -529,11 +613,13 @@ fn is_like(entry: &DraftEntry, seen: &Seen, record: &Record) -> bool {
     has_same_content && !entry.is_new && entry.seen.attributes() == seen.attributes()
 }
 
-/// Whether a file is no database, or its write-ahead log is as in the last cut.
-fn has_no_new_commits(service: &ServiceCuts, Sight { path, dir, name, stat }: &Sight) -> bool {
+/// Whether a file is no SQLite database, or its write-ahead log has no commits that the last cut lacked.
+fn has_no_new_commits(service: &ServiceCuts, sight: &Sight) -> bool {
+    let Sight { path, dir, name, stat } = sight;
     match service.habits.stamps.get(path) {
         Some(stamp) => stamp.is_current(dir, name),
         None => {
+            // The cheap tests come first. A look that fails counts as new commits.
             !may_be_database(stat)
                 || !filled_wal(dir, name).may_exist()
                 || !has_side_content(dir, name)

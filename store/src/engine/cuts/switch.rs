@@ -1,4 +1,9 @@
-//! Decides between cuts and single files, and leads from the mode that the log has to the one that is wanted.
+//! Decides whether a turn sends cuts or single files, and leads from the mode that the log has to the one that is
+//! wanted.
+//!
+//! Turning cuts off takes only a report to the log. Turning them on takes more, because a cut makes the log equal to
+//! this disk, and deletes whatever that lacks. So the folder first has to have all files of the service. Then the index
+//! notes that, a checkpoint makes both durable, and only then is the log told.
 
 #[cfg(test)]
 mod tests;
@@ -26,6 +31,7 @@ pub(super) struct Standing {
     pub(super) has_turn_ended: bool,
     /// Whether the folder is known to have all files of the service.
     pub(super) is_whole: bool,
+    /// Whether the host is still comparing the files that its folder had when it joined.
     pub(super) is_adopting: bool,
     /// The number of checkpoints so far.
     pub(super) checkpoints: u64,
@@ -35,10 +41,11 @@ pub(super) struct Standing {
 /// What a step of the switch needs done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SwitchOrder {
-    /// Note that this disk decides the turn, and make a checkpoint.
+    /// Note in the index that this disk has all files of the turn, and make a checkpoint.
     NoteTurn,
+    /// Ask the log for this mode.
     Report(CutMode),
-    /// The switch is over, so the service need not wait any longer.
+    /// The switch is over, so the start of the service need not wait any longer.
     Release,
 }
 
@@ -61,8 +68,9 @@ struct Fallback {
 enum SwitchStep {
     /// The next step is taken at this time.
     Due(u64),
-    /// So many checkpoints had been made when the note was written.
+    /// The note is written, and waits for a checkpoint. So many had been made before.
     Checkpoint(u64),
+    /// The log has been asked for the wanted mode.
     Reported,
 }
 
@@ -71,6 +79,7 @@ impl Switch {
         self.step.is_some()
     }
 
+    /// Gives up cuts until this time, in which the service may overwrite only this SQLite database.
     pub(super) fn fall_back(&mut self, until_ms: u64, database: RelPath) {
         let fallback = Some(Fallback { until_ms, database });
         *self = Self { step: Some(SwitchStep::Due(0)), fallback };
@@ -78,29 +87,40 @@ impl Switch {
 
     /// The database of the fallback, while that lasts.
     pub(super) fn fallback_database(&self, now_ms: u64) -> Option<&RelPath> {
-        self.fallback.as_ref().filter(|it| now_ms < it.until_ms).map(|it| &it.database)
+        self.fallback
+            .as_ref()
+            .filter(|fallback| now_ms < fallback.until_ms)
+            .map(|fallback| &fallback.database)
     }
 
     pub(super) fn end_fallback(&mut self) {
         self.fallback = None;
     }
 
+    /// The mode that the turn should have. The first case that applies decides.
     fn wanted(&self, standing: &Standing) -> CutMode {
         match (standing.logged, standing.can_pause) {
             _ if standing.has_former_defaults => CutMode::Off,
-            // This disk is not the one that had them, so it has to get all files first.
+            // This disk is not the one that had the cuts. With cuts off it gets all files, and can then turn them on.
             (CutMode::On, _) if !standing.is_cutting => CutMode::Off,
             _ if self.fallback_database(standing.now_ms).is_some() => CutMode::Failed,
+            // The fallback is over, so cuts are tried again.
             (CutMode::Failed, _) => CutMode::On,
+            // A service that could never be paused is sent file by file. One that relies on cuts keeps them, and stays
+            // at its last cut, because single files could give it a state that it never had.
             (_, Some(false)) if !standing.has_had_cuts => CutMode::Off,
+            // The supervisor of a running service has spoken, so it knows about pauses.
             (_, Some(_)) if !standing.has_turn_ended => CutMode::On,
+            // The supervisor has not spoken yet, or the turn is over: there is no reason for a change.
             (logged, _) => logged,
         }
     }
 
-    /// Whether cuts are being turned on for a service that relies on them, so that its single files have to wait.
-    pub(super) fn holds_single_files(&self, standing: &Standing) -> bool {
-        // An adoption, or a file that the folder lacks, may itself wait for one of those files.
+    /// Whether cuts are being turned on for a service that relies on them. Its single files then wait for the first cut,
+    /// since they would give the log a mixture of moments.
+    pub(super) fn withholds_single_files(&self, standing: &Standing) -> bool {
+        // They do not wait during an adoption, or while the folder lacks a file. Either may itself wait for one of those
+        // single files, and cuts would then never begin.
         let must_wait = match standing.logged {
             CutMode::On => false,
             CutMode::Off => standing.has_had_cuts && standing.is_whole,
@@ -109,7 +129,7 @@ impl Switch {
         must_wait && !standing.is_adopting && self.wanted(standing) == CutMode::On
     }
 
-    /// Takes the next step towards the mode that is wanted. `is_answered` says whether the last report is.
+    /// Takes the next step towards the mode that is wanted. `is_answered` says whether the last report has its answer.
     pub(super) fn advance(
         &mut self,
         standing: &Standing,
@@ -121,14 +141,20 @@ impl Switch {
         let report = (Some(SwitchStep::Reported), Some(SwitchOrder::Report(wanted)));
         let due = |at_ms| (Some(SwitchStep::Due(at_ms)), None);
         let (step, order) = match self.step {
+            // A report under way may still change the mode, so nothing is concluded before its answer.
             Some(SwitchStep::Reported) if !is_answered => return None,
             Some(_) if is_reached => (None, Some(SwitchOrder::Release)),
             None if is_reached => return None,
+            // The report has failed, or another mode is wanted by now.
             Some(SwitchStep::Reported) => due(now_ms + AGAIN_MS),
             Some(SwitchStep::Due(due_ms)) if now_ms < due_ms => return None,
+            // Single files need no preparation.
             _ if wanted != CutMode::On => report,
+            // The first cut would delete the files that the folder still lacks.
             _ if !standing.is_whole => due(0),
+            // Without a checkpoint, a power outage could lose placed files, with the same result.
             Some(SwitchStep::Checkpoint(before)) if before == standing.checkpoints => return None,
+            // A cut would send the files that the folder had before it joined, although they are not judged yet.
             Some(SwitchStep::Checkpoint(_)) if standing.is_adopting => due(now_ms + AGAIN_MS),
             Some(SwitchStep::Checkpoint(_)) => report,
             None | Some(SwitchStep::Due(_)) => {

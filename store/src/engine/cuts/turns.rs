@@ -1,4 +1,10 @@
-//! Follows the turns and modes of the log, and tells it what the [`Switch`] decides.
+//! Keeps this host's cuts in step with the log: takes up and ends turns, and turns their cuts on and off.
+//!
+//! The log has a *mode* for each turn: cuts, or single files. The [`Switch`] decides which mode is wanted, and this file
+//! asks the log for it. The host acts only on what the log then says.
+//!
+//! A turn is *unsent* while the log may lack changes of its writer. That outlasts the service's processes, so the last
+//! cut is taken after they have ended. The *supervisor* is the process that runs and pauses the service.
 
 use crossbeam_channel::{Receiver, TryRecvError, bounded};
 use pickbox_raft_core::ids::Index;
@@ -8,6 +14,7 @@ use pickbox_types::requests::{Answer, Freshness, Query, Request};
 use pickbox_types::services::{ServiceAction, ServiceChange, TurnReport};
 
 use super::directory::CutDirectory;
+use super::doubts::EndedCuts;
 use super::noted_turns::is_deciding_disk;
 use super::ports::CutEffect;
 use super::service::{Interruption, Phase, ServiceCuts};
@@ -17,17 +24,20 @@ use super::view::Condition;
 use crate::engine::fatal::Fatal;
 
 impl Step<'_> {
+    /// The mode that the log has for the unsent turn of a service. Without such a turn, cuts are off.
     fn logged_mode(&self, directory: &RelPath) -> CutMode {
         let record = self.view.index().services().at(directory);
-        record.and_then(|it| it.unsent()).map_or(CutMode::Off, |it| it.cuts)
+        record.and_then(|record| record.unsent()).map_or(CutMode::Off, |turn| turn.cuts)
     }
 
-    /// Whether the rule `defaults` keeps a service from having cuts, and they are off.
+    /// Whether the rule `defaults` keeps a service from having cuts, and they are off. While they are still on, its
+    /// supervisor is needed for pauses.
     pub(super) fn is_without_cuts(&self, directory: &RelPath) -> bool {
         self.view.index().rules().has_former_defaults(directory)
             && self.logged_mode(directory) == CutMode::Off
     }
 
+    /// Collects the facts from which the switch decides.
     pub(super) fn standing(&self, service: &ServiceCuts) -> Standing {
         let directory = &service.directory;
         let index = self.view.index();
@@ -38,10 +48,10 @@ impl Step<'_> {
             has_former_defaults: index.rules().has_former_defaults(directory),
             can_pause: service.supervisor.can_pause,
             has_had_cuts: service.was_paused
-                || record.is_some_and(|it| it.has_had_cuts(self.view.wall_ms())),
+                || record.is_some_and(|record| record.has_had_cuts(self.view.wall_ms())),
             has_turn_ended: self.has_turn_ended(service),
-            is_whole: self.view.holds(Condition::HasAllOf(directory)),
-            is_adopting: self.view.holds(Condition::Adopting),
+            is_whole: self.view.meets(Condition::HasAllOf(directory)),
+            is_adopting: self.view.meets(Condition::Adopting),
             checkpoints: self.view.checkpoints(),
             now_ms: self.now_ms,
         }
@@ -49,12 +59,14 @@ impl Step<'_> {
 
     /// Takes the next step towards the mode that is wanted.
     pub(super) fn switch_cuts(&mut self, service: &mut ServiceCuts) {
+        // Only the end of the request matters. Whether it has succeeded shows in the log.
         service
             .mode_report
             .take_if(|answer| !matches!(answer.try_recv(), Err(TryRecvError::Empty)));
         let standing = self.standing(service);
         match service.switch.advance(&standing, service.mode_report.is_none()) {
             Some(SwitchOrder::NoteTurn) => {
+                // Both the note and the files have to survive a power outage, or a later cut would delete what was lost.
                 self.effect(CutEffect::NoteTurn(service.token));
                 self.effect(CutEffect::Checkpoint);
             }
@@ -62,6 +74,7 @@ impl Step<'_> {
                 let action = ServiceAction::Report(service.token, TurnReport::Cuts(mode));
                 service.mode_report = Some(self.change_service(&service.directory, action));
             }
+            // The start of the service has waited for this answer. During an attempt, the answer could end a pause.
             Some(SwitchOrder::Release) if service.attempt.is_none() => service.supervisor.let_run(),
             Some(SwitchOrder::Release) | None => {}
         }
@@ -87,15 +100,18 @@ impl Step<'_> {
 
     /// Takes up the turns and modes that the log has now.
     pub(super) fn follow_services(&mut self) {
-        if !self.view.holds(Condition::Live) {
+        // The turns in a log that is still being replayed may be long over.
+        if !self.view.meets(Condition::Live) {
             return;
         }
         let all = self.view.index().services().all().iter();
-        let own = all.filter(|it| self.view.holds(Condition::Writes(&it.directory)));
-        let turns: Vec<_> =
-            own.filter_map(|it| Some((it.directory.clone(), it.unsent()?.token))).collect();
+        let own = all.filter(|record| self.view.meets(Condition::Writes(&record.directory)));
+        let turns: Vec<_> = own
+            .filter_map(|record| Some((record.directory.clone(), record.unsent()?.token)))
+            .collect();
+        // Former turns end first, so that a new one in the same directory starts afresh.
         for directory in self.cuts.services.keys().cloned().collect::<Vec<_>>() {
-            let turn = turns.iter().find(|(it, _)| *it == directory);
+            let turn = turns.iter().find(|(own, _)| *own == directory);
             self.then(&directory, Task::Follow(turn.map(|(_, token)| *token)));
         }
         for (directory, token) in turns {
@@ -103,32 +119,35 @@ impl Step<'_> {
         }
     }
 
-    /// The log's unsent turn of a service has this token, if this host has one.
+    /// Continues or ends what this host does for a service. `unsent` is the token of the turn that it still has to send.
     pub(super) fn follow_turn(
         &mut self,
         service: &mut ServiceCuts,
         unsent: Option<Index>,
     ) -> Result<(), Fatal> {
-        if let Some(token) = unsent.filter(|it| *it != service.token)
+        // This host has begun another turn with cuts still on. Starting afresh would send its backlog file by file.
+        if let Some(token) = unsent.filter(|token| *token != service.token)
             && is_deciding_disk(self.view.index(), &service.directory)?
         {
             self.continue_cuts(service, token)?;
         }
         let goes_on = unsent == Some(service.token);
         if !goes_on || self.logged_mode(&service.directory) != CutMode::On {
+            // A cut that the log has gets all its rows first. Otherwise its files would conflict with their own
+            // versions.
             self.then(&service.directory, Task::Land(usize::MAX));
             self.then(&service.directory, Task::End { goes_on });
         }
         Ok(())
     }
 
-    /// This node has begun another turn before the last one was sent.
+    /// Carries the marks and the draft over to a turn that this host has begun before its last one was sent.
     fn continue_cuts(&mut self, service: &mut ServiceCuts, token: Index) -> Result<(), Fatal> {
         service.supervisor.dismiss();
         service.token = token;
         service.switch = Switch::default();
         if let Some(Phase::Sending) = service.phase() {
-            // The log refuses the former token.
+            // The log refuses a cut with the former token. The next attempt sends the changes again.
             self.abandon_cut(&service.directory);
             self.end_interrupted(service, Err(Interruption::Circumstances))?;
         }
@@ -136,7 +155,10 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Takes up an unsent turn, and turns its cuts on if the log has them and this disk decides them.
+    /// Takes up an unsent turn, and begins to take cuts if the log has them on.
+    ///
+    /// The disk must also be the one that had all files when they were turned on. A replaced or restored one would
+    /// delete or revert files on all hosts with its first cut.
     pub(super) fn begin_turn(&mut self, directory: &RelPath, token: Index) -> Result<(), Fatal> {
         let service = self.cuts.services.entry(directory.clone());
         service.or_insert_with(|| ServiceCuts::new(directory.clone(), token));
@@ -161,6 +183,7 @@ impl Step<'_> {
         self.with_service(directory, |step, service| {
             step.end_cuts(service);
             if !goes_on {
+                // Its waiting message would otherwise be dropped with the service.
                 service.supervisor.answer(PauseAnswer::NoTurn);
             }
             Ok(())
@@ -179,14 +202,20 @@ impl Step<'_> {
             return;
         };
         log::info!("event=cuts_off directory=\"{directory}\"");
-        if let Some(Phase::Sending) = service.end_attempt().map(|it| it.phase) {
+        if let Some(Phase::Sending) = service.end_attempt().map(|attempt| attempt.phase) {
             self.abandon_cut(&directory);
-            // A state that this node took over may have it.
+            // The log may have this cut all the same, for example in a state that this node took over from another. Its
+            // rows are not written, so they may differ from the log.
             uneven.extend(service.draft.entries.keys().cloned());
         }
         self.effect(CutEffect::Ended { directory, uneven });
         let ServiceCuts { directory, doubts, habits, draft, .. } = service;
-        let ended = (std::mem::take(doubts), std::mem::take(habits), std::mem::take(draft));
+        let ended = EndedCuts {
+            doubts: std::mem::take(doubts),
+            habits: std::mem::take(habits),
+            draft: std::mem::take(draft),
+        };
+        // Files whose times may hide a late write are reread, once the engine replicates single files again.
         self.then(directory, Task::HandOver(Box::new(ended)));
     }
 }

@@ -1,4 +1,5 @@
-//! All that the cuts know of the rest of the host.
+//! All that the state machine of cuts can read of the rest of the host. The engine implements it, and so do the tests,
+//! which therefore need no engine.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,73 +21,87 @@ use crate::patches::PatchStore;
 use crate::placed::{LocalId, Seen};
 use crate::securing::Obstacle;
 
-/// Something that holds for the host, or does not.
+/// A fact about this host that is true or false at the moment. [`CutView::meets`] tells which.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::engine) enum Condition<'a> {
-    /// It has replayed the log.
+    /// The host has replayed the log. Until then, the turns and entries that it sees may be long past.
     Live,
-    /// The disk can be compared with the log, and nothing forbids to send the result.
+    /// The first scan is done, all ignore rules are known, and no halt forbids sending. A cut that is taken earlier
+    /// could miss changes, or carry ignored files.
     MaySend,
-    /// It compares the files that the folder had when it joined.
+    /// The host is comparing the files that the folder had when it joined. Cuts are not turned on meanwhile.
     Adopting,
-    /// This run began after a power outage.
+    /// This run began after a power outage, which may have damaged what a service had not synced.
     AfterOutage,
+    /// The disk is too full to write to, so copies go to memory and no patches are made.
     ShortOfSpace,
+    /// The file system can clone a file, which is quicker than copying it.
     HasReflinks,
-    /// The cluster has other members.
+    /// The cluster has other members. A single host makes no patches.
     HasPeers,
-    /// A proposal of it is in flight.
+    /// A proposal of this host is in flight. It may still complete a cut, so that cut cannot be called failed yet.
     Proposing,
-    /// It is the writer of a directory.
+    /// This host is the writer of a directory.
     Writes(&'a RelPath),
-    /// The folder is known to have all files of a service.
+    /// The folder is known to have all files of a service. Otherwise the first cut would delete those that it lacks.
     HasAllOf(&'a RelPath),
-    /// A scrub has found the file of a row rotten.
+    /// A scrub has found the file of a row corrupt, or suspects so. Rereading it would send the corruption as an edit.
     Distrusts(LocalId),
+    /// This offer of a file to the peers makes no progress.
     OfferStalls(Ticket),
 }
 
 /// Reads the log, the rows, the folder and the ignore rules, and changes none of them. The methods that take
 /// `&mut self` fill caches.
 pub(in crate::engine) trait CutView {
+    /// The id of this node.
     fn me(&self) -> NodeId;
     /// Milliseconds of this run.
     fn now_ms(&self) -> u64;
     /// Milliseconds since 1970.
     fn wall_ms(&self) -> u64;
-    fn holds(&self, condition: Condition<'_>) -> bool;
-    /// The number of checkpoints in this run.
+    /// Whether a condition is true now.
+    fn meets(&self, condition: Condition<'_>) -> bool;
+    /// The number of checkpoints in this run. When it rises, the folder and the index have become durable.
     fn checkpoints(&self) -> u64;
+    /// Which hosts must hold a file before a cut with it is proposed.
     fn quorum(&self) -> Quorum;
+    /// The limits beyond which deletions or overwrites count as a mass change.
     fn guard_terms(&self) -> GuardTerms;
 
     fn index(&self) -> &IndexDb;
     fn rows(&self) -> RowReader<'_>;
     /// The rows with a change that is on its way as a single file.
     fn unsent_rows(&self) -> Vec<LocalId>;
+    /// The paths that exist on the disk but cannot be replicated.
     fn left_out(&self) -> &AllLeftOut;
     /// The files that the watcher has last reported as open for writing.
     fn open_for_writing(&self) -> &BTreeSet<RelPath>;
 
     fn folder(&self) -> &Folder;
+    /// The directory for the copies of a cut.
     fn staging(&self) -> &Dir;
     fn patches(&self) -> &Arc<PatchStore>;
     /// Looks at a name in the directory of a row.
     fn look(&mut self, parent: LocalId, name: &Name) -> Found;
     /// Whether the file of a row may be an SQLite database.
     fn may_be_database(&mut self, id: LocalId) -> Result<bool, Fatal>;
-    /// Reads the owner and the attributes of an entry. `known` is what its row says.
+    /// Reads the owner and the attributes of the entry `name` in `dir`. `known` is what its row says. An [`Obstacle`]
+    /// concerns only this attempt, while a [`Fatal`] ends the node.
     fn read_entry(
         &mut self,
-        entry: (&Dir, &Name, &Stat),
+        dir: &Dir,
+        name: &Name,
+        stat: &Stat,
         body: Option<Body>,
         known: Option<&Seen>,
     ) -> Result<Result<Seen, Obstacle>, Fatal>;
 
     /// Whether a rule in force ignores a path.
     fn is_ignored(&mut self, path: &RelPath, is_dir: bool) -> Result<bool, Fatal>;
-    /// The edited rules that the log does not have yet.
+    /// The ignore rules that were edited here and that the log does not have yet. A cut obeys them already.
     fn rules_to_come(&self) -> Result<Ignored, Fatal>;
-    /// Whether an ignore file that cannot be decoded is above a path, here or among `further` rules.
+    /// Whether an ignore file that cannot be decoded is above a path, here or among `further` rules. A new file there
+    /// may be meant to stay on this host.
     fn has_undecodable_rules(&mut self, path: &RelPath, further: &Ignored) -> Result<bool, Fatal>;
 }

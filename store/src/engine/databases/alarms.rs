@@ -1,5 +1,12 @@
-//! Reports the databases whose programs need a person's attention. Any user of the host may read alarms, so the names of
-//! files go with the waiting files.
+//! Reports the SQLite databases whose programs need a person's attention.
+//!
+//! | problem | cause |
+//! |---|---|
+//! | `StaleDatabase` | no copy of a database could be made or sent, so the other hosts have old data |
+//! | `DivertedCommits` | it has lost a conflict but keeps its name here while it is open, so new commits go to a conflict copy |
+//! | `DatabaseInUse` | a change of the log waits for its programs, so this host has old data |
+//!
+//! Any user of the host may read alarms, so they name no files. The names go into the lines about waiting files.
 
 use std::collections::BTreeSet;
 
@@ -16,6 +23,7 @@ use crate::sqlite::files::user_of;
 
 /// The most conflict copies that a report looks at.
 const CHECKED_MAX: usize = 4_096;
+/// The most files or processes that a report names.
 const NAMED_MAX: usize = 10;
 
 fn databases(count: usize) -> String {
@@ -36,6 +44,8 @@ impl Engine {
         alarms: &mut Vec<Alarm>,
         waiting: &mut Vec<String>,
     ) -> Result<(), Fatal> {
+        // Both are the problem `StaleDatabase`, which is raised once. The second is about a service's database whose
+        // copies are given up because they may name files that were deleted unsent. Its line is added in any case.
         alarms.extend(self.uncopied_alarm().or(self.report_spoiled_copies(waiting)?));
         let losers = self.losers_in_use()?;
         if !losers.is_empty() {
@@ -44,22 +54,26 @@ impl Engine {
                  `pickbox status` there says where they are and how to keep them",
                 databases(losers.len()),
                 self.name,
-                used_by(losers.iter().filter_map(|it| it.user.as_ref()))
+                used_by(losers.iter().filter_map(|loser| loser.user.as_ref()))
             );
             alarms.push(Alarm::new(ProblemKind::DivertedCommits, text));
         }
         waiting.splice(0..0, losers.iter().take(NAMED_MAX).map(Loser::line));
         let now_ms = self.clock.now_ms;
-        let is_loser = |id: &LocalId| losers.iter().any(|it| it.id == *id);
-        let overdue =
-            self.databases.waiting.iter().filter(|(id, it)| it.is_overdue(now_ms) && !is_loser(id));
+        // The rename of a loser waits for its programs too, but that has its own alarm with other advice.
+        let is_loser = |id: &LocalId| losers.iter().any(|loser| loser.id == *id);
+        let overdue = self
+            .databases
+            .waiting
+            .iter()
+            .filter(|(id, change)| change.is_overdue(now_ms) && !is_loser(id));
         if let count @ 1.. = overdue.clone().count() {
             let text = format!(
                 "{} on {} cannot be updated while in use by {}, so this host has old data; `pickbox status` there \
                  names the files and the processes",
                 databases(count),
                 self.name,
-                used_by(overdue.filter_map(|(_, it)| it.user()))
+                used_by(overdue.filter_map(|(_, change)| change.user()))
             );
             alarms.push(Alarm::new(ProblemKind::DatabaseInUse, text));
         }
@@ -70,8 +84,12 @@ impl Engine {
     pub(in crate::engine) fn stale_databases(&self) -> Result<usize, Fatal> {
         let mut count = 0;
         for id in self.databases.in_use() {
-            let is_awaited =
-                self.databases.waiting.get(&id).is_some_and(|it| !it.is_over(self.clock.now_ms));
+            // A change is waiting for its programs, unless that change has not been tried for a while.
+            let is_awaited = self
+                .databases
+                .waiting
+                .get(&id)
+                .is_some_and(|change| !change.is_over(self.clock.now_ms));
             count += usize::from(
                 is_awaited
                     || self.file_of(id)?.is_some_and(|file| self.lacks_since(file).is_some()),
@@ -90,8 +108,10 @@ impl Engine {
         })
     }
 
+    /// The alarm about databases of which no copy has succeeded for too long.
     fn uncopied_alarm(&self) -> Option<Alarm> {
         let overdue = self.databases.overdue(self.clock.now_ms);
+        // Failures are remembered until a copy succeeds. They do not matter if the row has nothing to send any more.
         let count = overdue.filter(|id| self.pending.reason(*id).is_some()).count();
         let text = format!(
             "{} on {} could not be copied for over 30 s, so other hosts have old data; `pickbox status` there names \
@@ -109,9 +129,12 @@ impl Engine {
             if in_use.is_empty() { Vec::new() } else { self.index.copies(None, CHECKED_MAX)? };
         let mut losers = Vec::new();
         for file in copies {
+            // A loser has not followed the log to the name of its conflict copy, and has a connection that can write.
+            // Without one, no commits are diverted, and the rename is about to be placed.
             if let Some(id) = self.row_of(file)?.filter(|id| in_use.contains(id))
                 && let Some((path, copy)) = self.path_of_row(id)?.zip(self.index.path_of(file)?)
-                && let Some(row) = self.row(id)?.filter(|_| path != copy)
+                && let Some(row) = self.row(id)?
+                && path != copy
                 && let Some((dir, database)) = self.open_database(&row).present()
                 && !matches!(database.state(&dir).programs, Programs::Absent | Programs::ReadOnly)
             {

@@ -1,8 +1,9 @@
-//! Saves what a connection in WAL mode writes after its database was replaced or removed. That takes a program which opens
-//! the file in that very moment, or an earlier version of Pickbox.
+//! Saves what an SQLite connection in WAL mode writes after its database was replaced or removed. That takes a program
+//! which opens the file in that very moment, or an earlier version of Pickbox.
 //!
-//! Such a connection does not notice, and goes on with the old file and the old log. Both wait in quarantine until it is
-//! closed. If the log has anything then, they return to the folder as a conflict copy.
+//! Such a connection does not notice, and goes on with the old file and the old write-ahead log (in this file, "the
+//! log"). Both wait in quarantine, a directory outside the folder, until the connection is closed. If the log has
+//! anything then, they return to the folder as a conflict copy.
 
 use pickbox_fs::lease::Lease;
 use pickbox_fs::{Dir, Found};
@@ -24,13 +25,15 @@ pub(super) fn kept_wal_name(ino: u64) -> Name {
     Name::made(format!("{KEPT_WAL_PREFIX}{ino}"))
 }
 
-/// The inode number in such a name. These files have no rows.
+/// The inode number of the database, if a name in quarantine is that of a kept log. These files have no rows, so the
+/// name is their only tie to the database.
 pub(in crate::engine) fn parse_kept_wal(name: &Name) -> Option<u64> {
     str::from_utf8(name.as_bytes()).ok()?.strip_prefix(KEPT_WAL_PREFIX)?.parse().ok()
 }
 
 impl Engine {
-    /// The step of the sweep for a displaced database that is open or has a log. Returns false for any other row.
+    /// The step of the quarantine's sweep for a *displaced* database, one that was replaced or deleted, if it is open
+    /// or has a log. Returns false if the row is to be swept like any other file.
     pub(in crate::engine) fn sweep_database(
         &mut self,
         id: LocalId,
@@ -45,20 +48,26 @@ impl Engine {
         let wal = match quarantine.look(&kept).known() {
             Ok(wal) => wal,
             Err(error) => {
+                // There may be a log with commits, so nothing is decided until a look succeeds.
                 self.pending.keep_quarantined(id, Quarantined::Failed(error.errno()));
                 return Ok(true);
             }
         };
         let database = match quarantine.database(&row.name) {
+            // Without a log there is nothing to keep together, and the ordinary sweep deals with a file that it cannot
+            // open.
             Found::Unknown(_) if wal.is_none() => Found::Absent,
             found => {
                 found.map(|(file, header)| OpenDatabase { name: row.name.clone(), file, header })
             }
         };
-        // The file and its log stay together while a connection may write to them.
-        if database
-            .may_be(|it| it.file.lease() == Lease::Busy || wal.is_some() && it.has_connections())
-        {
+        // The file and its log stay together while a connection may write to them. A busy lease shows a program that has
+        // the file open for writing. With a log, any connection counts, since commits go there and not to the file.
+        let is_in_use = |database: &OpenDatabase| {
+            database.file.lease() == Lease::Busy || (wal.is_some() && database.has_connections())
+        };
+        if database.may_be(is_in_use) {
+            // This only decides what is reported: commits here reach no other host until the connection is closed.
             let is_unchanged = wal.is_none_or(|wal| wal.size == 0)
                 && row.seen.as_ref().is_some_and(|seen| seen.stat.same_content_hint(stat));
             self.pending.keep_quarantined(
@@ -70,24 +79,29 @@ impl Engine {
         if wal.is_none() {
             return Ok(false);
         }
+        // The log is looked at again, since the connection may have committed between the first look and its closing.
+        // An empty log has nothing to save, and the ordinary sweep checks the file itself for edits.
         if quarantine.look(&kept).is_surely(|wal| wal.size == 0) {
             self.remove_kept_wal(&kept);
             return Ok(false);
         }
+        // The log has commits, so the content that the row knows is no longer that of the database.
         let mut unread = row.clone();
         if let Some(seen) = &mut unread.seen {
             seen.body = None;
         }
         self.return_to_folder(id, unread)?;
         if self.return_wal_to_row(&kept, id)? {
-            let lost_name = row.base.as_ref().map(|base| (id, base.view.place.name.clone()));
-            self.databases.lost_names.extend(lost_name);
+            // It is proposed under its former name, so that the cluster lists it as a conflict with the file there.
+            if let Some(base) = &row.base {
+                self.databases.lost_names.insert(id, base.view.place.name.clone());
+            }
         }
         Ok(true)
     }
 
     /// At the start: gives the logs in quarantine back to databases that are in the folder, and removes those whose
-    /// database is gone.
+    /// database is gone. A log moves in a step of its own, so a crash can leave it apart from its database.
     pub(in crate::engine) fn recover_kept_wals(&mut self) -> Result<(), Fatal> {
         for name in names_in(&self.disk.quarantine)? {
             let Some(ino) = parse_kept_wal(&name) else { continue };
@@ -106,13 +120,16 @@ impl Engine {
             return Ok(false);
         };
         let Ok(dir) = self.dir(row.parent) else { return Ok(false) };
-        let is_there = dir.look(&row.name).is_surely(|it| Some(it.ino) == parse_kept_wal(kept));
+        // SQLite would apply the log to any file at that name, and so corrupt another database.
+        let is_there = dir.look(&row.name).is_surely(|stat| Some(stat.ino) == parse_kept_wal(kept));
         if is_there {
             self.return_wal(kept, &dir, &row.name);
         }
         Ok(is_there)
     }
 
+    /// Moves a log from quarantine beside its database. It never replaces a log that a new connection has made there.
+    /// If it cannot be moved, it is removed only if it is empty, since it may have commits otherwise.
     pub(super) fn return_wal(&self, kept: &Name, dir: &Dir, database: &Name) {
         let Some(name) = SideFile::Wal.name_beside(database) else { return };
         if let Err(error) = self.disk.quarantine.rename_no_replace(kept, dir, &name) {

@@ -1,14 +1,19 @@
-//! SQLite databases, from [`Level::RULES`] on.
+//! Replicates SQLite databases consistently while programs use them, from [`Level::RULES`] on.
 //!
-//! A database and its side files (journal, write-ahead log, shared memory) are one thing. The side files have no rows.
-//! The row of the database has the metadata of the database file, but its content is that of a consistent copy with
-//! the committed part of the log. So while a log exists, the bytes at the path can differ from the row.
+//! A database and its *side files* (journal, write-ahead log, shared memory) are one thing. A side file on another host
+//! would damage the database there, so side files have no rows. The row of the database has the metadata of the
+//! database file, but its content is that of a consistent copy with the committed part of the write-ahead log. So while
+//! that log exists, the bytes at the path can differ from the row. A database at rest is read like any other file.
 //!
-//! - `side_files` keeps side files out of the replicated log, and takes a write to one as a change of the database.
-//! - `reading` has a database in use copied, by way of a [snapshot](super::outbound::snapshot_offers); `pace` says when.
-//!   A database at rest is read like any other file.
-//! - `placing` brings changes of the log to a database, as [`crate::sqlite::placing`] allows. `alarms` reports what has to
-//!   wait. `late_writes` saves what a connection writes that got the old file in the moment of an exchange.
+//! | file | job |
+//! |---|---|
+//! | `side_files` | keeps side files out of the replicated log, and takes a write to one as a change of the database |
+//! | `reading` | asks for a copy of a database in use, which is sent as a [snapshot](super::outbound::snapshot_offers) |
+//! | `pace` | decides when the next copy is made |
+//! | `placing` | brings changes of the log to a database, as [`crate::sqlite::placing`] allows |
+//! | `late_writes` | saves the commits of a connection that got the old file in the moment of an exchange |
+//! | `fences` | keeps a lock on replaced files that read-only connections still have open |
+//! | `alarms` | reports the databases that need a person |
 //!
 //! [`Level::RULES`]: pickbox_types::level::Level::RULES
 
@@ -34,15 +39,19 @@ use crate::sqlite::files::DatabaseStamp;
 /// The databases that this run has copied, or is about to.
 #[derive(Debug, Default)]
 pub(super) struct Databases {
+    /// The databases in use, which are read by copies.
     all: BTreeMap<LocalId, DatabaseCopies>,
-    /// For a database that came back from quarantine under another name: the name for which it competes.
+    /// For a database that got commits after it was replaced, and came back from quarantine under another name: its
+    /// former name. It is proposed under that, so that the log lists a conflict.
     lost_names: BTreeMap<LocalId, Name>,
     /// The databases that a change of the log waits for.
     waiting: BTreeMap<LocalId, WaitingChange>,
-    /// When an attempt may next look for a moment without connections, which holds up the engine.
+    /// When an attempt to place a database may next spend a few milliseconds on waiting for a moment without
+    /// connections. That holds up the engine, so it is limited for all databases together.
     linger_ms: u64,
     fences: Fences,
-    /// Whether this run may have taken a side file for a plain one.
+    /// Whether this run may have taken a side file for a plain one, before the level of the log allowed otherwise. The
+    /// folder then has to be walked again, to find the commits in write-ahead logs.
     were_plain_files: bool,
     /// Whether the watcher was asked to report databases that are open.
     pub(super) is_watcher_told: bool,
@@ -52,16 +61,18 @@ pub(super) struct Databases {
 #[derive(Debug, Default)]
 struct DatabaseCopies {
     pace: CopyPace,
-    /// The files just before the last copy.
+    /// The metadata of the database and its write-ahead log just before the last copy. A difference means that there
+    /// may be new commits.
     stamp: Option<DatabaseStamp>,
     /// The last copy, if it fits into a log entry. It cannot be read again from the file.
     small: Option<(ContentId, Vec<u8>)>,
-    /// When the last copy was ready to be proposed.
+    /// When the last copy was ready to be proposed. That is its turn under `order=strict`, which further commits must
+    /// not move back.
     held_ms: Option<u64>,
 }
 
 impl Databases {
-    /// The row is gone, or stands for another inode.
+    /// Forgets a row that is gone, or stands for another inode.
     pub(super) fn forget(&mut self, id: LocalId) {
         self.all.remove(&id);
         self.lost_names.remove(&id);
@@ -93,17 +104,18 @@ impl Databases {
         self.waiting.get(&id).is_some_and(|change| change.awaits_close(now_ms))
     }
 
-    /// The number of such databases.
+    /// The number of databases for which a change of the log waits until a connection is closed.
     pub(super) fn awaiting_close(&self, now_ms: u64) -> usize {
         self.waiting.values().filter(|change| change.awaits_close(now_ms)).count()
     }
 
-    /// Whether the last attempts to copy it have all failed.
+    /// Whether the last attempts to copy a database have all failed. A flush then reports it instead of waiting for it.
     pub(super) fn is_stuck(&self, id: LocalId) -> bool {
         self.all.get(&id).is_some_and(|copies| copies.pace.is_stuck())
     }
 
-    /// A flush has begun to wait for a row.
+    /// A flush has begun to wait for a row. Its database gets another attempt at once, since its programs may have
+    /// stopped.
     pub(super) fn retry(&mut self, id: LocalId) {
         if let Some(copies) = self.all.get_mut(&id) {
             copies.pace.retry();
@@ -115,7 +127,8 @@ impl Databases {
         self.all.iter().filter(move |(_, copies)| copies.pace.is_overdue(now_ms)).map(|(id, _)| *id)
     }
 
-    /// Whether it was copied a short time ago. Later changes of other files do not wait for such a database.
+    /// Whether a database was copied a short time ago. Later changes of other files do not wait for such a database: it
+    /// is on its way nearly all the time, and would delay each of them.
     pub(super) fn keeps_changing(&self, id: LocalId, now_ms: u64) -> bool {
         self.all.get(&id).is_some_and(|copies| copies.pace.is_recent(now_ms))
     }

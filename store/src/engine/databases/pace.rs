@@ -1,17 +1,25 @@
-//! Decides when a database in use is copied next, and how much that may disturb its programs.
+//! Decides when an SQLite database in use is copied next, and how much that may disturb its programs.
+//!
+//! Each version is a consistent copy, which each host reads whole. So versions are spaced by their size, and by how
+//! long the last one travelled. A copy is first tried without any lock, and fails if programs write too much meanwhile.
+//! After a few failures it may delay them. A large file that holds still is not copied at all: it is read *in place*,
+//! and only the pages of its write-ahead log are copied.
+//!
+//! A *flush* is a client that waits until all changes are sent. It shortens the rests, and gives up on a *stuck*
+//! database, whose copies keep failing.
 
 use crate::contents::CopyEffort;
 use crate::engine::outbound::budget::cost_ms;
 
 /// The least time from the start of one version to the start of the next.
 const REST_MS_MIN: u64 = 1_000;
-/// The longest such time, unless a version travels for longer.
+/// The most time from the start of one version to the start of the next, unless a version travels for longer.
 const REST_MS_MAX: u64 = 10_000;
-/// The pause after a failure grows by this with each one in a row,
+/// The pause after a failure grows by this with each failure in a row.
 const RETRY_MS: u64 = 100;
-/// up to this.
+/// The longest pause after a failure.
 const RETRY_MS_MAX: u64 = 2_000;
-/// Failures in a row after which programs are held up.
+/// Failures in a row after which a copy may delay the programs, since one that they do not notice seems impossible.
 const UNNOTICED_FAILURES_MAX: u64 = 2;
 /// Failures in a row after which the database is reported as locked.
 const STUCK_FAILURES: u64 = 10;
@@ -20,7 +28,8 @@ const OVERDUE_MS: u64 = 30_000;
 /// A smaller database is always copied whole: that costs less than an interrupted transfer.
 const IN_PLACE_BYTES_MIN: u64 = 4 << 20;
 /// Whole copies in a row during whose transfer the file must be still, once it was written during a transfer. An
-/// interrupted transfer costs the receivers their spares, so it has to be rare at any rate of commits.
+/// interrupted transfer costs the receivers their *spares*, the former versions into which they write only the changed
+/// pages. So it has to be rare at any rate of commits.
 const STILL_COPIES_MIN: u8 = 8;
 
 /// Whether the file of a database was written between the start of a copy and its arrival on a majority.
@@ -44,23 +53,26 @@ pub(super) struct CopyPace {
     began_ms: Option<u64>,
     /// Whether that attempt reads the file in place.
     is_in_place: bool,
-    /// The whole copies to be made before the file is read in place; `None` before the first version.
+    /// The whole copies to be made before the file is read in place; `None` before the first version, when nothing is
+    /// known of how often the file is written.
     copies_due: Option<u8>,
     /// The number of failures in a row, and when the first of these attempts began.
     failures: Option<(u64, u64)>,
     /// The earliest time for the next attempt, once there was one.
     next_ms: Option<u64>,
-    /// The attempts that a flush still waits for, although the database was found to be locked.
+    /// The attempts that a flush still waits for, although the database was found to be stuck.
     owed: u8,
-    /// Whether a flush has begun since the last attempt did.
+    /// Whether a flush has begun since the last attempt did, so that the next one skips its rest.
     is_due: bool,
 }
 
 impl CopyPace {
-    /// Plans while no attempt is under way, so one that has not [succeeded](Self::succeeded) has failed.
+    /// Decides about the next attempt. It is called only while none is under way, so one that began and has not
+    /// [succeeded](Self::succeeded) has failed.
     pub(super) fn plan(&mut self, now_ms: u64) -> CopyPlan {
         if std::mem::take(&mut self.is_in_place) {
-            // That says nothing about whether a whole copy can be made, so one follows at once.
+            // A reading in place was interrupted. That says nothing about whether a whole copy can be made, so it counts
+            // as no failure, and a copy follows at once.
             self.began_ms = None;
             self.copies_due = Some(STILL_COPIES_MIN);
         }
@@ -83,29 +95,33 @@ impl CopyPace {
         })
     }
 
-    /// Has the attempt that was just planned read a file of this size in place, if that will probably stay as it is.
+    /// Makes the attempt that was just planned read a file of this size in place, if the file will probably not be
+    /// written meanwhile: it held still during the last transfers, and no attempt has failed since. Returns whether it
+    /// does.
     pub(super) fn try_in_place(&mut self, size: u64) -> bool {
         self.is_in_place =
             size >= IN_PLACE_BYTES_MIN && self.copies_due == Some(0) && self.failures.is_none();
         self.is_in_place
     }
 
-    /// A flush waits: the rest after a version is over.
+    /// A flush or a change of the log waits: the rest after a version is over. The pause after a failure stays, or the
+    /// database would be copied in vain all the time.
     pub(super) fn hurry(&mut self, now_ms: u64) {
         if self.failures.is_none() {
             self.next_ms = self.next_ms.map(|next_ms| next_ms.min(now_ms));
         }
     }
 
-    /// A flush has begun. What has disturbed or locked the database may be over, so the next attempt does not wait, and
-    /// decides.
+    /// A flush has begun. What has disturbed or locked the database may be over, so the next attempt does not wait.
     pub(super) fn retry(&mut self) {
         self.is_due = true;
         if self.is_stuck() {
+            // The flush gives up only after an attempt that began after it. One that is under way does not count.
             self.owed = 1 + u8::from(self.is_attempting());
         }
     }
 
+    /// A majority holds the copy of the current attempt, which has this size.
     pub(super) fn succeeded(&mut self, size: u64, file: FileActivity, now_ms: u64) {
         let Some(began_ms) = self.began_ms.take() else { return };
         self.is_in_place = false;
@@ -124,16 +140,19 @@ impl CopyPace {
         self.began_ms.is_some()
     }
 
+    /// Whether so many attempts have failed that a flush does not wait for another.
     pub(super) fn is_stuck(&self) -> bool {
         self.owed == 0 && self.failures.is_some_and(|(count, _)| count >= STUCK_FAILURES)
     }
 
+    /// Whether attempts have failed for so long that an alarm is due.
     pub(super) fn is_overdue(&self, now_ms: u64) -> bool {
         self.failures.is_some_and(|(count, since_ms)| {
             count >= STUCK_FAILURES && now_ms >= since_ms + OVERDUE_MS
         })
     }
 
+    /// Whether the rest after the last attempt has not ended yet, or only just. The database then counts as busy.
     pub(super) fn is_recent(&self, now_ms: u64) -> bool {
         self.next_ms.is_some_and(|next_ms| now_ms < next_ms + REST_MS_MIN)
     }

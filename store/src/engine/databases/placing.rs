@@ -1,4 +1,12 @@
-//! Brings changes of the log to databases, and keeps their rows true.
+//! Brings changes of the log to SQLite databases, and keeps their rows true.
+//!
+//! SQLite finds the *side files* of a database (journal, write-ahead log, shared memory) by name. If another file took
+//! the name of an open database, the old connection would take the new file's journal for its own, and corrupt it. So a
+//! database that is open for writing never gives its name to another one: a version is written into it, or the change
+//! waits. And a database never gets the side files of another.
+//!
+//! [`crate::sqlite::placing`] makes the attempts. A *held* database is one that such an attempt has found without
+//! writers, and has locked for the exchange or rename. An *heir* is the file that the log has given a path to.
 
 use std::sync::Arc;
 
@@ -26,16 +34,19 @@ use crate::sqlite::placing::{Attempt, Cleared, DatabasePlacer, DatabaseWait, Sta
 
 /// How long a change waits for a database before that raises an alarm. After as long without an attempt, it is over.
 const ALARM_MS: u64 = 5_000;
-/// Versions with one content that are looked at.
+/// The most old versions with one content that are searched for the one that was written into a database.
 const VERSIONS_MAX: usize = 8;
 
 /// A change of the log that waits for a database.
 #[derive(Debug)]
 pub(super) struct WaitingChange {
+    /// The state that the attempts keep between them.
     placer: DatabasePlacer,
+    /// When the last attempt was made.
     tried_ms: u64,
     why: DatabaseWait,
-    /// The process that was found to use it, and when it is looked for next.
+    /// The process that was found to use it, and when it is looked for next. That search is too costly for each
+    /// attempt.
     user: (Option<String>, u64),
 }
 
@@ -49,17 +60,21 @@ impl WaitingChange {
         }
     }
 
+    /// Whether the change has not been tried for so long that it counts as no longer waiting, as when a later entry has
+    /// made it unnecessary.
     pub(super) fn is_over(&self, now_ms: u64) -> bool {
         now_ms > self.tried_ms + ALARM_MS
     }
 
+    /// Whether an alarm is due. `Moment` is a step of the placing itself, about which no person can do anything.
     pub(super) fn is_overdue(&self, now_ms: u64) -> bool {
         self.why != DatabaseWait::Moment
             && self.placer.waited_ms(now_ms) >= ALARM_MS
             && !self.is_over(now_ms)
     }
 
-    /// Whether it waits for a connection to be closed, which an idle one may never be.
+    /// Whether it waits for a connection to be closed, which an idle one may never be. A file that the daemon may not
+    /// write can only be exchanged, and so needs that too.
     pub(super) fn awaits_close(&self, now_ms: u64) -> bool {
         matches!(self.why, DatabaseWait::Hindered(Hindrance::Connection | Hindrance::NotWritable))
             && !self.is_over(now_ms)
@@ -80,7 +95,8 @@ pub(in crate::engine) struct DetachedDatabase {
 }
 
 impl Engine {
-    /// Whether the content of a record can be a database, as far as that is known without a system call.
+    /// Whether the content of a record can be a database, as far as that is known without a system call. Bytes that are
+    /// not in memory may be one.
     pub(in crate::engine) fn may_bring_database(&self, id: FileId, record: &Record) -> bool {
         let Body::File { size, content } = record.body else { return false };
         let is_database = |bytes: &[u8]| DatabaseHeader::parse(bytes).is_some();
@@ -89,15 +105,16 @@ impl Engine {
             && self.inbound.incoming.get(id, content).is_none_or(|bytes| is_database(&bytes))
     }
 
-    /// Prepares a free name for a file of the log.
+    /// Prepares a free name for a file of the log. SQLite would apply a journal that a deleted database has left there
+    /// to the new one.
     pub(in crate::engine) fn clear_name_for(&self, dir: &Dir, id: FileId, record: &Record) {
         if self.may_bring_database(id, record) {
             Self::remove_orphans_of(dir, &record.name);
         }
     }
 
-    /// Prepares the file of a row, if it is a database, for the version with this name in staging, or for leaving its
-    /// name. The result is never [`Cleared::Checkpointed`].
+    /// Prepares the file of a row, if it is a database, for the version with this name in staging, or else for leaving
+    /// its name. Returns `None` if it is to be treated like any other file, and never [`Cleared::Checkpointed`].
     fn clear_database(
         &mut self,
         local: LocalId,
@@ -108,9 +125,12 @@ impl Engine {
             Found::Present((dir, _)) => dir,
             Found::Unknown(error) => return Err(WaitReason::Blocked(error).into()),
             Found::Absent if !self.may_become_database(row) => return Ok(None),
+            // A connection makes an empty file, which has no header yet. A database that arrives for it is written into
+            // it.
             Found::Absent if staged.is_some() => self.dir_step(row.parent)?,
             Found::Absent => return self.await_empty_file(local, row).map(|()| None),
         };
+        // Side files that came from another host are no part of this database's state.
         self.remove_foreign_side_files(row.parent, &row.name)?;
         let read = row.seen.as_ref().filter(|seen| seen.body.is_some());
         let stamp =
@@ -118,7 +138,8 @@ impl Engine {
         let Some((stamp, seen)) =
             stamp.filter(|(now, seen)| now.database.same_content_hint(&seen.stat))
         else {
-            // A commit that is sent under the name of a conflict copy would end the conflict.
+            // The file is unread or has changed, so it may have commits that the log lacks. They have to be read first: a
+            // commit that is sent only later, under the name of a conflict copy, would end the conflict.
             self.ask_while_waiting(row.parent, &row.name)?;
             return Err(WaitReason::Look(row.parent, row.name.clone()).into());
         };
@@ -144,6 +165,8 @@ impl Engine {
             may_linger,
         }) {
             Ok(Some(Cleared::Checkpointed(stat))) => {
+                // The write-ahead log was written into the file. The row gets the new metadata, so that this is not
+                // taken for an edit, and the next attempt goes on from there.
                 self.databases.all.remove(&local);
                 self.set_row(
                     local,
@@ -158,6 +181,7 @@ impl Engine {
             }
             Ok(cleared) => return Ok(cleared),
             Err(DatabaseWait::Edited) => {
+                // It has commits that the row does not know. They are copied and proposed first, so they are not lost.
                 self.databases.all.entry(local).or_default();
                 self.copy_database_again(local)?;
                 return Err(WaitReason::Row(local).into());
@@ -165,26 +189,29 @@ impl Engine {
             Err(why) => why,
         };
         if may_linger {
+            // Waiting for a moment without connections holds up the engine, so not every attempt may do it.
             self.databases.linger_ms = now_ms + TICK_MS / 2;
         }
         Err(self.keep_waiting(local, change, &dir, &row.name, why).into())
     }
 
-    /// Whether a row is an empty file in the folder.
+    /// Whether a row is an empty file in the folder. A database looks like that until its first commit.
     fn may_become_database(&self, row: &Placed) -> bool {
         row.parent != LocalId::QUARANTINE
             && row.seen.as_ref().is_some_and(|seen| is_empty(&seen.stat))
             && self.knows_databases()
     }
 
-    /// Waits if an empty file is open for writing, and the log has given its path to another file that may be a database.
+    /// Waits if an empty file is open for writing, and the log has given its path to another file that may be a
+    /// database. The program may be an SQLite connection, which would delete the journal of that database.
     fn await_empty_file(&mut self, local: LocalId, row: &Placed) -> Placing<()> {
         let heir = self.path_of_row(local)?.map_or(Ok(None), |path| self.index.resolve(&path))?;
         let own = self.file_of(local)?;
         let Some(heir) = heir.filter(|heir| Some(*heir) != own) else { return Ok(()) };
         let Some(record) = self.index.record(heir)? else { return Ok(()) };
         let here = self.row_of(heir)?;
-        if !self.may_bring_database(heir, &record) || here.is_some() && !self.is_database(here)? {
+        // If the heir is on this disk already, at another path, its header tells for certain.
+        if !self.may_bring_database(heir, &record) || (here.is_some() && !self.is_database(here)?) {
             return Ok(());
         }
         self.await_close(local, row)
@@ -195,7 +222,8 @@ impl Engine {
         let dir = self.dir_step(row.parent)?;
         let change = self.take_waiting(local);
         let file = dir.file(&row.name);
-        // Its permissions will not change by themselves.
+        // A file that the daemon may not open cannot be checked. Its permissions will not change by themselves, so a
+        // wait would never end.
         let is_closed_to_us = matches!(file, Found::Unknown(FolderError::Blocked { .. }));
         if is_closed_to_us || !file.may_be(|file| file.lease() == Lease::Busy) {
             return Ok(());
@@ -218,12 +246,14 @@ impl Engine {
         Ok(WaitReason::DatabaseInUse(why, None))
     }
 
+    /// Takes the waiting change of a row out of the list, or begins a new one. It stays out unless the attempt fails.
     fn take_waiting(&mut self, local: LocalId) -> WaitingChange {
         let now_ms = self.clock.now_ms;
-        let known = self.databases.waiting.remove(&local).filter(|it| !it.is_over(now_ms));
+        let known = self.databases.waiting.remove(&local).filter(|change| !change.is_over(now_ms));
         known.unwrap_or_else(|| WaitingChange::new(now_ms))
     }
 
+    /// Puts a change back on the list after a failed attempt, and returns why its file waits.
     fn keep_waiting(
         &mut self,
         local: LocalId,
@@ -235,6 +265,7 @@ impl Engine {
         let now_ms = self.clock.now_ms;
         change.tried_ms = now_ms;
         change.why = why.clone();
+        // Reports name the process, so that a person can restart it. The last name is kept if none is found now.
         if why != DatabaseWait::Moment && now_ms >= change.user.1 {
             change.user = (user_of(dir, name).or(change.user.0), now_ms + ALARM_MS / 2);
         }
@@ -243,8 +274,8 @@ impl Engine {
         reason
     }
 
-    /// Waits if a directory is about to give its name to another one, and a database in it is open whose path the log has
-    /// given to another file.
+    /// Waits if a directory is about to give its name to another one, and a database in it is open whose path the log
+    /// has given to another file. Its connections would use the side files of that one.
     pub(in crate::engine) fn await_databases_below(
         &mut self,
         local: LocalId,
@@ -253,8 +284,10 @@ impl Engine {
         if !self.knows_databases() || !self.is_directory(local)? {
             return Ok(());
         }
-        let heir =
-            self.file_of(row.parent)?.map_or(Ok(None), |it| self.index.lookup(it, &row.name))?;
+        let heir = self
+            .file_of(row.parent)?
+            .map_or(Ok(None), |parent| self.index.lookup(parent, &row.name))?;
+        // If nothing takes the name, the connections meet no other database, just as after a rename on any disk.
         if heir.is_none() || heir == self.file_of(local)? {
             return Ok(());
         }
@@ -268,6 +301,8 @@ impl Engine {
         below.into_iter().try_for_each(|id| self.await_path_of(id))
     }
 
+    /// Waits if the file of a row may be a database, is open for writing, and the log has given its path to another
+    /// file.
     fn await_path_of(&mut self, id: LocalId) -> Placing<()> {
         let Some(row) = self.row(id)? else { return Ok(()) };
         if self.may_become_database(&row) {
@@ -295,7 +330,8 @@ impl Engine {
         })
     }
 
-    /// As [`Self::hold_database`], and prepares the name that the log has for it in the directory `to`.
+    /// Holds the file of a row if it is a database that is about to be renamed, and removes the side files that a
+    /// deleted database has left at its new name in the directory `to`.
     pub(in crate::engine) fn hold_for_move(
         &mut self,
         local: LocalId,
@@ -304,6 +340,7 @@ impl Engine {
         record: &Record,
     ) -> Placing<Option<HeldDatabase>> {
         let held = self.hold_database(local, row)?;
+        // A file that comes back from quarantine is not held, but may be a database too.
         let may_return = row.parent == LocalId::QUARANTINE && self.knows_databases();
         if held.is_some() || may_return {
             Self::remove_orphans_of(to, &record.name);
@@ -311,7 +348,8 @@ impl Engine {
         Ok(held)
     }
 
-    /// Holds a database that is about to wait in quarantine for its name. Its write-ahead log would stay behind.
+    /// Holds a database that is about to wait in quarantine because another file needs its name. One with a filled
+    /// write-ahead log cannot go: the log would stay behind, and its commits with it.
     pub(in crate::engine) fn hold_for_eviction(
         &mut self,
         local: LocalId,
@@ -355,6 +393,8 @@ impl Engine {
         let mut detached = DetachedDatabase { dir, held, kept_wal: None };
         for (kind, name) in side_files {
             let taken = if kind == SideFile::Wal {
+                // The write-ahead log is kept, because a connection that opens the file in this very moment commits
+                // there.
                 let moved = detached.dir.rename_no_replace(&name, &self.disk.quarantine, &kept);
                 moved.map(|()| detached.kept_wal = Some(kept.clone()))
             } else {
@@ -363,6 +403,7 @@ impl Engine {
             match taken {
                 Ok(()) | Err(FolderError::Absent(_)) => {}
                 Err(error) => {
+                    // The database stays in the folder, and must not be without its write-ahead log.
                     self.reattach_database(Some(detached));
                     return Err(WaitReason::Blocked(error).into());
                 }
@@ -371,7 +412,7 @@ impl Engine {
         Ok(Some(detached))
     }
 
-    /// A detached database stays in the folder after all.
+    /// Gives a detached database its write-ahead log back, because it stays in the folder after all.
     pub(in crate::engine) fn reattach_database(&self, detached: Option<DetachedDatabase>) {
         let Some(DetachedDatabase { kept_wal: Some(kept), dir, held }) = detached else { return };
         self.return_wal(&kept, &dir, &held.database.name);
@@ -391,18 +432,22 @@ impl Engine {
         let Some(DetachedDatabase { dir, held, kept_wal }) = detached else { return Ok(false) };
         let path = dir.path().join(&held.database.name);
         let has_filled_wal = held.has_filled_wal;
+        // A program has opened it for writing after all, or it has changed since it was read.
         let may_be_written = held.database.file.lease() == Lease::Busy || seen.body.is_none();
-        // An edited file returns to the folder, where the lock would stop its writers.
+        // Read-only connections that stay open need the file locked, as a *fence*, or the journal of the new file would
+        // give them errors. But an edited file returns to the folder, where the lock would stop its writers.
         if let Some(file) = held.into_fence().filter(|_| seen.body.is_some()) {
             self.databases.fences.insert(file, path, self.clock.now_ms);
         }
         let Some(kept) = &kept_wal else { return Ok(false) };
         if may_be_written {
+            // It joins its write-ahead log in quarantine. If the two get commits, they come back as a conflict copy.
             self.quarantine_it(name, seen.clone(), base.cloned())?;
             return Ok(true);
         }
         self.remove_kept_wal(kept);
-        // Without its log, the file is not the version under whose hash the history would keep it.
+        // Without its write-ahead log, the file is not the version under whose hash the history would keep it. So it is
+        // deleted.
         Ok(has_filled_wal && self.disk.staging.unlink(name).is_ok())
     }
 
@@ -421,21 +466,27 @@ impl Engine {
         let current = self
             .index
             .record(base.id)?
-            .filter(|it| it.body == *body)
-            .map(|it| (it.author, it.version));
+            .filter(|record| record.body == *body)
+            .map(|record| (record.author, record.version));
         let rows = self.index.newest_history(&HistoryFilter::Content(*content), VERSIONS_MAX)?;
-        let former = rows.into_iter().filter(|it| it.file == base.id && it.reason != Reason::Lost);
+        // The log may have moved on since. A version that lost a conflict never was current, so it was never written
+        // here.
+        let former =
+            rows.into_iter().filter(|old| old.file == base.id && old.reason != Reason::Lost);
+        // Only another host's version that follows the base can have been written by placing. The bytes of any other
+        // version stay an edit, since a user may have restored them.
         let is_later = |(author, version): &(_, VersionVector)| {
             *author != self.me && version.covers(&base.version) && *version != base.version
         };
         let Some((_, version)) =
-            current.into_iter().chain(former.map(|it| (it.author, it.version))).find(is_later)
+            current.into_iter().chain(former.map(|old| (old.author, old.version))).find(is_later)
         else {
             return Ok(());
         };
         let mut base = Base { version, ..base.clone() };
         base.view.body = body.clone();
         base.view.attributes.mtime = seen.stat.mtime;
+        // Its size alone does not make it a database, and only databases are written in this way.
         if self.open_database(row).surely_exists() {
             row.base = Some(base);
             self.set_row(id, Some(row))?;

@@ -1,4 +1,9 @@
-//! Notices that a database has changed, and has it copied.
+//! Notices that an SQLite database has changed, and asks for a consistent copy of it.
+//!
+//! The file of a database in use may be half written, and lacks the commits in its write-ahead log (WAL). So its bytes
+//! are never sent as they are. The content worker makes a copy, a *snapshot*, which is *offered* to the other nodes and
+//! gives the row its content. A commit to the WAL does not change the database file, so a *stamp* with the metadata of
+//! both shows whether the copy is still current. Only a database *at rest* is read like any other file.
 
 use std::sync::Arc;
 
@@ -28,10 +33,12 @@ use crate::sqlite::files::{DatabaseStamp, OpenDatabase, age_ms, filled_wal, may_
 use crate::sqlite::journal_gate::remove_unused_journal;
 use crate::sqlite::placing::recover;
 
-/// A database that has not changed for so long can be at rest.
+/// A database that has not changed for so long can be at rest. File times are coarse, so a younger file could be
+/// written again without a change of its times.
 const QUIET_MS: u64 = 2_000;
 
-/// Whether the file is the whole database, and any write to it will show in its modification time.
+/// Whether the file is the whole database, and any write to it will show in its modification time. `seen` is its
+/// metadata when it was read.
 fn is_at_rest(dir: &Dir, database: &OpenDatabase, seen: &Stat) -> bool {
     age_ms(dir, seen) > QUIET_MS
         && !filled_wal(dir, &database.name).may_exist()
@@ -39,20 +46,21 @@ fn is_at_rest(dir: &Dir, database: &OpenDatabase, seen: &Stat) -> bool {
         && database.file.stat().is_ok_and(|now| now.same_content_hint(seen))
 }
 
-/// The node that wrote the version on which a row is based.
+/// The node that wrote the version on which a row is based: the one with the highest counter in its version vector.
 pub(in crate::engine) fn author_of_base(row: &Placed) -> Option<NodeId> {
-    row.base.as_ref()?.version.counters().max_by_key(|it| it.1).map(|(node, _)| node)
+    row.base.as_ref()?.version.counters().max_by_key(|(_, counter)| *counter).map(|(node, _)| node)
 }
 
 impl Engine {
-    /// Whether databases are treated specially. Former versions replicate them as plain files. The first scan of a
-    /// new cluster may come before the entry that raises its level.
+    /// Whether databases are treated specially. Below that level of the log, nodes of former versions replicate them as
+    /// plain files. A level that is about to come counts, since the first scan of a new cluster may precede the entry
+    /// that raises it.
     pub(super) fn knows_databases(&self) -> bool {
         self.level_to_come().unwrap_or(self.index.level()) >= Level::RULES
     }
 
-    /// Asks the watcher, once, to report databases while they are open. If a walk has taken them as plain files, another
-    /// one finds their logs.
+    /// Asks the watcher, once, to report databases while they are open: it keeps other open files back, and a database
+    /// may never be closed. If a walk has taken side files for plain ones, another walk finds the commits in them.
     pub(in crate::engine) fn watch_databases(&mut self) {
         if !self.databases.is_watcher_told && self.knows_databases() {
             self.databases.is_watcher_told = true;
@@ -63,7 +71,7 @@ impl Engine {
         }
     }
 
-    /// Opens the file of a row in the folder, if it is a database.
+    /// Opens the file of a row, if it is a database in the folder. Those in quarantine are left to its sweep.
     pub(in crate::engine) fn open_database(
         &mut self,
         row: &Placed,
@@ -82,13 +90,14 @@ impl Engine {
         Ok(row.is_some_and(|row| self.open_database(&row).may_exist()))
     }
 
-    /// Whether a row may be a database that must not be read as a plain file now.
+    /// Whether a row may be a database that must not be read as a plain file now. If the look fails, it may.
     pub(in crate::engine) fn needs_database_copy(&mut self, row: &Placed) -> bool {
         let Some(seen) = &row.seen else { return false };
         self.open_database(row).may_be(|(dir, database)| !is_at_rest(dir, database, &seen.stat))
     }
 
-    /// Prepares a sighting that may be of a database: the bytes that the watcher read of one in use do not count.
+    /// Prepares a sighting that may be of a database. The bytes that the watcher has read of one in use do not count,
+    /// so it is returned as `Seen::Large`, which has none and is read later.
     pub(in crate::engine) fn saw_database(
         &mut self,
         parent: LocalId,
@@ -99,6 +108,7 @@ impl Engine {
         if let Seen::Small { stat, .. } = seen
             && self.inbound.writes_to(&stat)
         {
+            // The daemon is writing a version into this file, so these bytes are neither an edit nor a version.
             return Ok(Seen::Large(stat));
         }
         if !seen.stat().is_some_and(may_be_database) || !self.knows_databases() {
@@ -114,7 +124,7 @@ impl Engine {
         let Seen::Small { stat, ref data, .. } = seen else { return Ok(seen) };
         let is_plain = DatabaseHeader::parse(data).is_none()
             || Found::from(self.dir(parent)).is_surely(|dir| {
-                OpenDatabase::open(dir, name).is_surely(|it| is_at_rest(dir, it, &stat))
+                OpenDatabase::open(dir, name).is_surely(|database| is_at_rest(dir, database, &stat))
             });
         if !is_plain {
             return Ok(Seen::Large(stat));
@@ -134,9 +144,12 @@ impl Engine {
             (_, Found::Absent) => false,
             // No further event may come, so the row stays pending until a look succeeds.
             (_, Found::Unknown(_)) => true,
+            // No copy was made in this run, so the row has at most the file. A WAL may have further commits.
             (None, Found::Present(now)) => now.wal.is_some(),
             (Some(then), Found::Present(now)) => {
-                !then.is_like(&now) || then.is_racy && hint.has(Hint::WROTE.with(Hint::LINKED))
+                // Readers close a database like writers, so the hint of a write alone proves nothing. It counts only if
+                // the stamp is *racy*: taken so soon after a write that another could have left the times as they were.
+                !then.is_like(&now) || (then.is_racy && hint.has(Hint::WROTE.with(Hint::LINKED)))
             }
         }
     }
@@ -144,6 +157,8 @@ impl Engine {
     /// Notes that a database has to be read again. Returns whether its row must be settled for that; if not, a copy is
     /// on its way or planned.
     pub(super) fn outdate_database(&mut self, id: LocalId) -> Result<bool, Fatal> {
+        // The copy on its way is still a true version, and the next one follows it. If each commit ended the offer, a
+        // busy database would never arrive.
         if self.contents.snapshots.outdate(id) {
             return Ok(false);
         }
@@ -152,9 +167,11 @@ impl Engine {
         Ok(!self.pending.awaits_look(id))
     }
 
-    /// An entry changed a file. If another node made the change, and the file is a database that waits for its next copy,
-    /// the change counts as not placed: most such copies show no new commit, since readers close a database like
-    /// writers.
+    /// An entry has changed a file. If another node made the change, and the file is a database that waits for its next
+    /// copy, the change counts as not placed, and the copy is hurried.
+    ///
+    /// Most such copies show no new commit, since readers close a database like writers. The change then still has to
+    /// be placed, and a client that waits for it must not be answered before.
     pub(in crate::engine) fn database_is_touched(
         &mut self,
         id: LocalId,
@@ -174,7 +191,7 @@ impl Engine {
         if self.contents.snapshots.is_on_offer(id) { Ok(()) } else { self.look_again(id) }
     }
 
-    /// Drops the content of a row that only a new copy can supply again.
+    /// Drops the content of a row and any offer of it, and asks for a new look, which leads to a new copy.
     pub(in crate::engine) fn copy_database_again(&mut self, id: LocalId) -> Result<(), Fatal> {
         self.contents.snapshots.outdate(id);
         self.cancel_offer(id);
@@ -183,14 +200,16 @@ impl Engine {
         self.look_again(id)
     }
 
-    /// The file of a row is read as a plain one, so its former copies say nothing about its content.
+    /// The file of a row is read as a plain one, so its former copies say nothing about its content. Their state is
+    /// dropped, unless a copy is still on offer and needs it.
     pub(in crate::engine) fn database_is_at_rest(&mut self, id: LocalId) {
         if !self.contents.snapshots.is_on_offer(id) {
             self.databases.all.remove(&id);
         }
     }
 
-    /// As [`Self::read_large`], for a database in use of any size.
+    /// Asks for a copy of a database in use, of any size, or lets it rest between two versions. `sighted` is the hint
+    /// of the watcher's look, if one is being taken in. Returns false if such a look is needed first.
     pub(in crate::engine) fn read_database(
         &mut self,
         id: LocalId,
@@ -203,8 +222,11 @@ impl Engine {
         if sighted.is_none() {
             return Ok(false);
         }
+        // It may have been offered as a plain file until now.
         self.cancel_offer(id);
         self.contents.changing.forget(id);
+        // A program that died in a transaction leaves a journal, and no copy can be made until that is rolled back.
+        // This writes to the folder, so it obeys the halts of placing. Afterwards the file has to be looked at again.
         if self.may(Activity::Place)
             && let Found::Present((dir, database)) = self.open_database(row)
             && recover(&dir, &database)
@@ -220,7 +242,8 @@ impl Engine {
             self.await_look(id, row, now_ms + LOOK_MS)?;
             return Ok(true);
         };
-        // A node that is alone has to keep a whole copy.
+        // A node that is a majority by itself has to keep a whole copy. Its live file may change, and no other node
+        // need hold the version.
         let is_alone = self.is_majority(&[self.me].into());
         let copies = self.databases.all.entry(id).or_default();
         if self.clients.barriers.flushes.wait_for(id) {
@@ -233,14 +256,18 @@ impl Engine {
                 let size = copies.stamp.map_or(0, |stamp| stamp.database.size);
                 let is_in_place = !is_alone && copies.pace.try_in_place(size);
                 let effort = if is_in_place { CopyEffort::LogOnly } else { effort };
-                let group = (self.peers(), self.quorum());
+                let peers = self.peers();
+                let quorum = self.quorum();
+                // In a directory of which this host is the writer, the copy may name files beside it. The watcher
+                // reports the moment of the copy, so that the files of that moment are sent first.
                 let directory = self.own_directory(id)?;
                 let reading =
                     Reading::Database { effort, moment: directory.as_ref().map(MomentScope::of) };
-                if self.offer_to(id, row, reading, group)?.is_none() {
+                if self.offer_to(id, row, reading, peers, quorum)?.is_none() {
                     return Ok(false);
                 }
                 self.copy_begins(id, directory);
+                // A flush that begins later cannot be satisfied by this copy.
                 let last_flush = self.clients.barriers.flushes.last_question();
                 self.contents.snapshots.begin_database(id, row, last_flush);
             }
@@ -248,7 +275,8 @@ impl Engine {
         Ok(true)
     }
 
-    /// A majority holds the snapshot of a row, which may be that of a database.
+    /// A majority holds the snapshot of a row. If it is that of a database, this notes the success, and whether the
+    /// file held still meanwhile: then its next version may be read in place instead of being copied.
     pub(in crate::engine) fn database_copy_is_held(
         &mut self,
         id: LocalId,
@@ -274,7 +302,8 @@ impl Engine {
         }
     }
 
-    /// Removes what earlier copies left beside a database.
+    /// Removes the empty journal that a copy makes in order to delay writers, unless an attempt is under way and may be
+    /// using it.
     fn tidy_database(&mut self, id: LocalId, row: &Placed) {
         if self.databases.all.get(&id).is_some_and(|copies| !copies.pace.is_attempting())
             && let Ok(dir) = self.dir(row.parent)
@@ -310,20 +339,24 @@ impl Engine {
         self.is_based_on_own(row) && self.open_database(row).may_exist()
     }
 
-    /// The empty file that the log has at the name of a new database. A reader on another host makes one if it comes
-    /// before the first version, and that must not take the name from the database.
+    /// The empty file that the log has at the name of a new database, as a base for its row. A reader on another host
+    /// makes such a file if it comes before the first version. With this base, the database becomes the next version of
+    /// that file, and does not lose its name to it in a conflict.
     pub(in crate::engine) fn empty_file_of_reader(
         &mut self,
         row: &Placed,
     ) -> Result<Option<Base>, Fatal> {
-        if row.base.is_some() || !row.seen.as_ref().is_some_and(|it| may_be_database(&it.stat)) {
+        if row.base.is_some() || !row.seen.as_ref().is_some_and(|seen| may_be_database(&seen.stat))
+        {
             return Ok(None);
         }
         let Some(parent) = self.file_of(row.parent)? else { return Ok(None) };
         let Some(id) = self.index.lookup(parent, &row.name)? else { return Ok(None) };
-        let empty =
-            self.agreed(id)?.filter(|it| matches!(it.view.body, Body::File { size: 0, .. }));
+        let empty = self
+            .agreed(id)?
+            .filter(|agreed| matches!(agreed.view.body, Body::File { size: 0, .. }));
         let Some(agreed) = empty else { return Ok(None) };
+        // A file of the log has only one row.
         let is_free = self.row_of(id)?.is_none() && self.open_database(row).surely_exists();
         Ok(is_free.then_some(Base { id, view: agreed.view, version: agreed.version }))
     }

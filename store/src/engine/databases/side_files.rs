@@ -1,7 +1,11 @@
-//! Keeps the journals and shared-memory files of databases on their host.
+//! Keeps the *side files* of SQLite databases on their host: journals, write-ahead logs and shared-memory files.
 //!
-//! The log can still have such files: from before the upgrade, or from a client. They are never written to a folder
-//! beside a database, and their deletion removes only copies that came from the log.
+//! SQLite applies any journal that it finds beside a database, so one from another host would roll that database back
+//! or corrupt it. Side files therefore have no rows. A write to one counts as a change of its database, whose next copy
+//! includes the commits.
+//!
+//! The replicated log can still have such files: from an older version, or from a client. They are never written to a
+//! folder beside a database, and their deletion removes only copies that came from the log.
 
 use pickbox_fs::{Dir, Found};
 use pickbox_types::name::{Name, RelPath};
@@ -26,13 +30,14 @@ impl Engine {
             return Found::Absent;
         }
         if !self.knows_databases() {
+            // The log's level does not allow special treatment yet. Once it does, another walk has to find this file.
             self.databases.were_plain_files = true;
             return Found::Absent;
         }
         Found::from(self.dir(parent)).and_then(|dir| dir.database_beside(name))
     }
 
-    /// The side files that exist beside a name, if that is a database.
+    /// The side files that may exist beside a name, if that is a database.
     pub(in crate::engine) fn side_files_of(&self, dir: &Dir, database: &Name) -> Vec<Name> {
         let named = SideFile::NAMED.into_iter().filter_map(|kind| kind.name_beside(database));
         let exists =
@@ -40,8 +45,8 @@ impl Engine {
         named.filter(|name| self.knows_databases() && exists(name)).collect()
     }
 
-    /// The side files that must go along when an ignored file is moved out of a directory. Those that are ignored
-    /// themselves are moved like any ignored file.
+    /// The side files that must go along when an ignored file is moved out of a directory, or a database would lose its
+    /// commits. Those that are ignored themselves are left out here, since they are moved like any ignored file.
     pub(in crate::engine) fn side_files_to_follow(
         &mut self,
         id: LocalId,
@@ -64,7 +69,7 @@ impl Engine {
             SideFile::parse_name(&name).is_some()
                 && self.knows_databases()
                 && Found::from(self.disk.folder.dir(&parent))
-                    .is_surely(|it| it.database_beside(&name).surely_exists())
+                    .is_surely(|dir| dir.database_beside(&name).surely_exists())
         })
     }
 
@@ -84,6 +89,8 @@ impl Engine {
             }
         };
         self.remove_foreign_side_files(parent, &database)?;
+        // It has a row from a time when it counted as a plain file. It leaves the log like a deleted file, but stays on
+        // this disk.
         if let Some((id, row)) = self.row_at(parent, name)?
             && row.seen.is_some()
         {
@@ -93,7 +100,8 @@ impl Engine {
         Ok(true)
     }
 
-    /// Takes in a sighting at an ignored path. A rule for side files must not hide the commits in them.
+    /// Takes in a sighting at an ignored path. A rule such as `*-wal` must not hide the commits in a side file, unless
+    /// the database is ignored too.
     pub(in crate::engine) fn saw_ignored_side_file(
         &mut self,
         parent: Option<LocalId>,
@@ -111,7 +119,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Has the database at a name read again if it is outdated. Returns whether it is.
+    /// Asks for a new copy of the database at a name if it may have commits that its row lacks. Returns whether it may.
     pub(super) fn check_database(
         &mut self,
         parent: LocalId,
@@ -126,7 +134,8 @@ impl Engine {
         Ok(is_outdated)
     }
 
-    /// Removes the side files of a database that came from another host and were not changed since.
+    /// Removes the side files of a database that came from another host and were not changed since. SQLite would apply
+    /// them to this host's database.
     pub(super) fn remove_foreign_side_files(
         &mut self,
         parent: LocalId,
@@ -141,17 +150,21 @@ impl Engine {
         Ok(())
     }
 
+    /// Whether the file of a row is just as the log brought it from another member, so that deleting it loses nothing.
+    /// A file that was written here, even if the watcher has not reported that yet, may have commits.
     fn is_foreign(&mut self, row: &Placed) -> bool {
         let Some((seen, base)) = row.seen.as_ref().zip(row.base.as_ref()) else { return false };
         let now = self.look(row.parent, &row.name);
         matches!(base.view.body, Body::File { .. })
             && seen.body.as_ref() == Some(&base.view.body)
             && now.is_surely(|now| now.same_content_hint(&seen.stat))
-            // If its author has left the cluster, no other node would save the commits in it.
+            // Its author saves the commits in it with its own copy of the database. If that host has left the cluster,
+            // no other would.
             && author_of_base(row).is_some_and(|author| self.peers().contains(&author))
     }
 
-    /// Passes over a change of the log to a side file. Returns whether it was one.
+    /// Passes over a change of the log to a side file, and returns whether it was one. `record` is what the log has, if
+    /// anything, and `local` is the file's row, if it has one.
     pub(in crate::engine) fn place_side_file(
         &mut self,
         record: Option<&Record>,
@@ -175,23 +188,28 @@ impl Engine {
         let database = self.database_beside(parent, &name).known().map_err(WaitReason::Blocked)?;
         let Some(database) = database else { return Ok(false) };
         if let Some(local) = local {
+            // The outcome of its proposal still needs the row.
             if self.pending.is_in_flight(local) {
                 return Err(WaitReason::Row(local).into());
             }
             self.remove_foreign_side_files(parent, &database)?;
+            // Only the row goes. A side file that was written here stays, and its commits go into the database's next
+            // copy.
             self.set_row(local, None)?;
             self.check_database(parent, &database, Hint::default())?;
         }
         Ok(true)
     }
 
-    /// Removes the side files that a deleted database left at a free name, before another one gets the name.
+    /// Removes the side files that a deleted database left at a free name, before another one gets the name. SQLite
+    /// would apply them to that one.
     pub(super) fn remove_orphans_of(dir: &Dir, database: &Name) {
         let named = SideFile::NAMED.into_iter().filter_map(|kind| kind.name_beside(database));
         named.for_each(|name| remove_orphan(dir, &name));
     }
 
-    /// Removes such files from a directory that the log has deleted.
+    /// Removes the side files of deleted databases from a directory that the log has deleted. They have no rows, so
+    /// nothing else would remove them, and they would keep the directory from becoming empty.
     pub(in crate::engine) fn remove_orphans_in(&mut self, directory: LocalId) -> Result<(), Fatal> {
         let Some(dir) = self.dir(directory).ok().filter(|_| self.knows_databases()) else {
             return Ok(());
@@ -199,6 +217,7 @@ impl Engine {
         let Some(path) = self.path_of_row(directory)? else { return Ok(()) };
         let Found::Present(names) = dir.names() else { return Ok(()) };
         for name in names {
+            // A file with a row is replicated, and placing decides about it. An ignored file stays on its host.
             if SideFile::parse_name(&name).is_some()
                 && self.row_at(directory, &name)?.is_none()
                 && self.ignored_here(&path.join(&name), false)?.is_none()
@@ -210,6 +229,8 @@ impl Engine {
     }
 }
 
+/// Deletes a file only if it surely is a side file, and its database surely is gone. The first look saves the other
+/// calls in the usual case that there is no such file.
 fn remove_orphan(dir: &Dir, name: &Name) {
     if dir.look(name).may_exist()
         && let Found::Present(database) = dir.database_beside(name)

@@ -6,6 +6,8 @@
 //! - those of files that are newer than the mass deletion;
 //! - those of a directory whose files were all replaced;
 //! - a few from directories that keep their other entries.
+//!
+//! The *breaker* counts the files that were lost in the last ten minutes. A *series* is deletions less than 2 s apart.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +33,10 @@ pub(super) struct DirectoryLosses {
 }
 
 impl Engine {
-    /// The rows among `fresh` that pass beside a mass deletion of the files below `newest`.
+    /// The rows among the `fresh` (undecided) deletions that pass although a mass deletion is held.
+    ///
+    /// File ids grow with the log, and only files with ids below `newest` existed when the mass deletion began.
+    /// `replaced` are the deleted files whose place a new file has taken.
     pub(super) fn bystanders(
         &self,
         fresh: &[Deletion],
@@ -40,33 +45,43 @@ impl Engine {
         end: SeriesEnd,
     ) -> Result<BTreeSet<LocalId>, Fatal> {
         let losses = || self.deletions.held.breaker.losses().map(|(.., loss)| loss);
+        // A place is renewed, as by an upgrade, if new files have replaced its deleted ones and no undecided loss is
+        // left there.
         let mut renewed: BTreeSet<_> =
             replaced.iter().map(|loss| self.vacancy_of(&loss.deletion)).collect();
         for loss in losses().filter(|loss| loss.fate == Fate::Undecided) {
             renewed.remove(&self.vacancy_of(&loss.deletion));
         }
-        let (passing, others): (Vec<&Deletion>, Vec<_>) = fresh.iter().partition(|it| {
-            it.file >= newest || !renewed.is_empty() && renewed.contains(&self.vacancy_of(it))
+        let (passing, others): (Vec<&Deletion>, Vec<_>) = fresh.iter().partition(|deletion| {
+            let is_newer = deletion.file >= newest;
+            is_newer || (!renewed.is_empty() && renewed.contains(&self.vacancy_of(deletion)))
         });
-        let mut passing: BTreeSet<_> = passing.into_iter().map(|it| it.row).collect();
-        // While the series goes on, each directory may be the next to be emptied.
+        let mut passing: BTreeSet<_> = passing.into_iter().map(|deletion| deletion.row).collect();
+        // An overdue series is decided while it still goes on. A directory that looks intact may be the next to be
+        // emptied.
         if end == SeriesEnd::Overdue {
             return Ok(passing);
         }
         let mut directories = BTreeMap::<_, DirectoryLosses>::new();
-        for it in &others {
-            directories.entry(it.parent).or_default().now += 1;
+        for deletion in &others {
+            directories.entry(deletion.parent).or_default().now += 1;
         }
-        for loss in losses().filter(|it| it.fate != Fate::Undecided && it.deletion.file < newest) {
-            directories.entry(loss.deletion.parent).and_modify(|it| it.earlier += 1);
+        // Earlier losses count too, or a directory could be emptied a few files at a time.
+        for loss in
+            losses().filter(|loss| loss.fate != Fate::Undecided && loss.deletion.file < newest)
+        {
+            directories.entry(loss.deletion.parent).and_modify(|losses| losses.earlier += 1);
         }
         let intact = self.intact_directories(&directories)?;
-        let few = others
-            .into_iter()
-            .filter(|it| it.kind != DeletedKind::Directory && intact.contains(&it.parent));
-        let few: Vec<_> = few.map(|it| it.row).collect();
-        // Otherwise an accident that takes one file from each directory would never be held.
-        let so_far = losses().filter(|it| it.fate == Fate::Beside && it.deletion.file < newest);
+        // A deleted directory never counts as one of the few: it goes with the files that were in it.
+        let few = others.into_iter().filter(|deletion| {
+            deletion.kind != DeletedKind::Directory && intact.contains(&deletion.parent)
+        });
+        let few: Vec<_> = few.map(|deletion| deletion.row).collect();
+        // The few are limited in total too. Otherwise an accident that takes one file from each directory would never
+        // be held.
+        let so_far =
+            losses().filter(|loss| loss.fate == Fate::Beside && loss.deletion.file < newest);
         let most = match self.deletions.held.rule {
             HoldRule::Above { files, .. } => usize::try_from(files).unwrap_or(usize::MAX).max(FEW),
             HoldRule::Off => usize::MAX,
@@ -77,7 +92,7 @@ impl Engine {
         Ok(passing)
     }
 
-    /// Those of these directories that lose few entries, and keep at least as many.
+    /// The directories that are not being emptied: they still exist, lose few entries, and keep at least as many.
     pub(super) fn intact_directories(
         &self,
         directories: &BTreeMap<LocalId, DirectoryLosses>,
@@ -92,7 +107,8 @@ impl Engine {
         Ok(intact)
     }
 
-    /// The entries of a directory that are files or still hold one, counted up to `most`.
+    /// Counts the entries of a directory that are files or still hold one, up to `most`. An emptied subdirectory is no
+    /// sign that the directory was spared.
     fn kept_entries(&self, directory: LocalId, most: usize) -> Result<usize, Fatal> {
         let mut count = 0;
         let mut after = None;
@@ -106,7 +122,7 @@ impl Engine {
         Ok(count)
     }
 
-    /// Whether the disk has so many files and symlinks at or below a row.
+    /// Whether the rows show at least `least` files and symlinks on the disk at or below `top`.
     pub(super) fn holds_files(&self, top: LocalId, least: usize) -> Result<bool, Fatal> {
         let mut stack = vec![(top, None)];
         let mut count = 0;

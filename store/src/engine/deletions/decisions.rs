@@ -1,7 +1,8 @@
-//! The decisions that are being carried out: to hold deletions, and to approve or reject a hold.
+//! The queue of decisions that are being carried out: to hold deletions, and to approve or reject a hold.
 //!
-//! A decision changes each row of its holds, which takes seconds for a large one. So it is answered at once, and done in
-//! slices. Its rows stay held until their turn. After a crash, those that were left are a hold again.
+//! A decision changes each row of its holds, which takes seconds for a large one. So it is answered at once, and done a
+//! slice of rows in each pass. Its rows stay held until their turn. After a crash, those that were left are a hold
+//! again.
 
 use std::collections::{BTreeSet, BinaryHeap, VecDeque};
 
@@ -27,10 +28,13 @@ pub(super) enum Turn {
 
 #[derive(Debug)]
 struct Decision {
+    /// `Pass` for an approval, `Hold` for a rejection.
     verdict: Verdict,
     holds: Vec<u32>,
+    /// The rows that have not had their first turn.
     rows: BTreeSet<LocalId>,
-    /// By their depth.
+    /// Deleted directories that were put off, with their depths. The deepest comes first, because a directory can be
+    /// deleted, or lose its row, only after its entries.
     directories: BinaryHeap<(usize, LocalId)>,
 }
 
@@ -48,17 +52,18 @@ impl Decisions {
         self.0.is_empty()
     }
 
-    /// Whether a hold is decided.
+    /// Whether a hold is decided. It may still have rows, but must not be listed or decided again.
     pub(in crate::engine) fn covers(&self, hold: u32) -> bool {
         self.0.iter().any(|decision| decision.holds.contains(&hold))
     }
 
-    /// Whether files are yet to be brought back.
+    /// Whether a rejection is still being carried out, so that files are yet to be brought back.
     pub(in crate::engine) fn has_rejection(&self) -> bool {
         self.0.iter().any(|decision| decision.verdict == Verdict::Hold)
     }
 
-    /// Takes the next row. A decision ends when this finds that it has none left.
+    /// Takes the next row. A decision ends only when this finds that it has none left, so that `put_off` still finds
+    /// the decision of the row that was taken last.
     pub(super) fn next(&mut self) -> Option<(Verdict, Turn)> {
         while let Some(decision) = self.0.front_mut() {
             let first = decision.rows.pop_first().map(Turn::First);
@@ -70,7 +75,7 @@ impl Decisions {
         None
     }
 
-    /// Has the row that was just taken come again after all files, and after the directories that are deeper.
+    /// Queues the directory that was just taken again: after all files, and after the directories that are deeper.
     pub(super) fn put_off(&mut self, id: LocalId, depth: usize) {
         if let Some(decision) = self.0.front_mut() {
             decision.directories.push((depth, id));

@@ -4,6 +4,9 @@
 //! deleted files in the new place or with the new permissions. Deletions reach the log later than other changes: the
 //! watcher gathers them, and a hold may keep them until a person decides. So the change of the directory depends on
 //! them, and on no later ones.
+//!
+//! A *draft* is an attempt to build the next proposal from the outbox. Each draft asks again whether the directory may
+//! go.
 
 use pickbox_fs::{FolderError, Found};
 use pickbox_types::name::Name;
@@ -35,6 +38,9 @@ impl Engine {
         stat: &Stat,
         hint: Hint,
     ) -> Result<(), Fatal> {
+        // The watcher vouches only if it saw both halves of the rename, has no deletions from inside left to report
+        // (`INCOMPLETE`), and saw no change of permissions. Its word covers just the move of this inode, so a row with
+        // another inode, or with wider permissions, is still searched.
         if hint.has(Hint::PAIRED)
             && !hint.has(Hint::INCOMPLETE.with(Hint::ATTRIBUTES))
             && let Some((id, row)) = self.row_at(parent, name)?
@@ -55,6 +61,7 @@ impl Engine {
         if !self.pending.is_queued(id) || !self.is_exposed(id, row)? {
             return Ok(None);
         }
+        // The search is kept between drafts. Starting it anew would add later deletions, and the wait might never end.
         let mut search = match self.pending.take_prerequisites(id) {
             Some(Prerequisites::Search(search)) => search,
             Some(Prerequisites::Reported) if let Some(rows) = self.removals_below(id)? => {
@@ -72,7 +79,8 @@ impl Engine {
         Ok(blocker)
     }
 
-    /// Whether the change of a directory could show its files in a new place or to more users.
+    /// Whether the change of a directory could show its files in a new place or to more users. A new directory has no
+    /// base to compare with, so `Pending` remembers whether it was moved or made readable.
     fn is_exposed(&self, id: LocalId, row: &Placed) -> Result<bool, Fatal> {
         let Some(base) = &row.base else { return Ok(self.pending.is_exposed(id)) };
         Ok(is_opened(row) || self.place_of(row)? != base.view.place)
@@ -119,21 +127,23 @@ impl Engine {
         Ok(())
     }
 
-    /// Drops the deletions that are done, up to the first one that is not.
+    /// Drops the deletions that are done from the search. Returns the blocker for the first one that is not.
     fn first_uncommitted(&mut self, search: &mut DeletionSearch) -> Result<Option<Blocker>, Fatal> {
-        // A deletion that the log has yet to commit needs no limit: it ends, or a person is asked.
+        // Only the wait for the watcher has a limit, since its report may never come. A deletion that the engine knows
+        // needs none: it is committed, or a person is asked.
         let may_await_watcher = self.clock.now_ms < search.searched_ms.saturating_add(WAIT_MS);
         while let Some(id) = search.rows.last().copied() {
             if let Some(row) = self.row(id)? {
                 if self.pending.is_held(id) {
                     return Ok(Some(Blocker::HeldDeletion));
                 }
-                // The deletion of a directory may need the name of the one that waits for it. It shows no content.
+                // A queued deletion of a directory is not awaited. It may need the name of the directory that waits
+                // here, so each would wait for the other. And an empty directory shows no content.
                 let is_leaf =
                     row.base.as_ref().is_some_and(|base| base.view.body != Body::Directory);
                 if self.pending.is_missing(id)
                     || self.pending.is_weighing(id)
-                    || row.seen.is_none() && is_leaf && self.pending.is_ahead(id)
+                    || (row.seen.is_none() && is_leaf && self.pending.is_ahead(id))
                 {
                     return Ok(Some(Blocker::Deletions));
                 }
@@ -155,8 +165,10 @@ impl Engine {
             Found::Present(found) => found.kind != Kind::Special && !seen.stat.same_inode(&found),
             // If the daemon may not read the directory, no deletion there will be reported.
             Found::Unknown(FolderError::Blocked { .. }) => false,
+            // A failed look does not prove that the file is there, so the directory waits.
             Found::Absent | Found::Unknown(_) => true,
         };
+        // The deletion of an ignored file is never sent, so there is nothing to wait for.
         Ok(is_gone && !self.is_ignored_row(id, row)?)
     }
 }

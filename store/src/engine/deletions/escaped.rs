@@ -1,6 +1,8 @@
-//! The deletions that escaped a hold: the first of its series, and earlier ones that counted towards it.
+//! Remembers the deletions that *escaped* a hold, and restores them if the hold is rejected.
 //!
-//! They are committed before the hold begins. Rejecting the hold restores them from the history.
+//! Nobody can tell at the first deleted file that a mass deletion follows. So the first deletion of a series, and
+//! earlier ones that counted towards the limit, are committed before the hold begins. A rejection that brought back
+//! only the held files would leave these deleted on all hosts, so it restores them from the history.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +27,7 @@ use crate::state_file::{self, Survives};
 const ESCAPED_FILE: &str = "escaped";
 
 impl Engine {
+    /// Reads the escaped files of the last run. A damaged list is only logged: the files are still in the history.
     pub(in crate::engine) fn load_escaped(&mut self) -> Result<(), Fatal> {
         match state_file::load(&self.disk.state.dir()?, ESCAPED_FILE)? {
             Some(escaped) => self.deletions.rejections.resume(escaped),
@@ -33,7 +36,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Writes the list. If that fails, only this run can restore the files.
+    /// Writes the list, without the holds that have ended. If that fails, only this run can restore the files.
     fn save_escaped(&mut self) {
         self.deletions.rejections.keep_holds(&self.pending.holds().collect());
         let escaped = self.deletions.rejections.stored();
@@ -43,8 +46,10 @@ impl Engine {
         }
     }
 
-    /// Adds the deletions to a hold that passed before it, and belong to the mass deletion of the files below `newest`.
-    /// A few earlier ones from directories that keep their other entries do not, nor those of `spared` services.
+    /// Records for hold `number` the deletions that passed before it and belong to the same accident.
+    ///
+    /// Only files with ids below `newest` existed when the mass deletion began. The `spared` services have no part in
+    /// it. Deletions that look intended are left out, or a rejection would bring back what a user meant to delete.
     pub(super) fn note_escaped(
         &mut self,
         number: u32,
@@ -58,28 +63,39 @@ impl Engine {
             held.breaker.losses().filter(|(file, _, loss)| has_passed(loss) && *file < newest);
         let mut passed: Vec<_> = passed.map(|(_, at_ms, loss)| (at_ms, loss.clone())).collect();
         passed.retain(|(_, loss)| !spared.at(&loss.deletion.path).is_service());
+        // What passed in the held series itself is part of the accident. A deletion from before that series, or one
+        // that was let pass beside a hold, may be unrelated.
         let may_be_apart = |at_ms: u64, loss: &Loss| at_ms < began_ms || loss.fate == Fate::Beside;
         let mut directories = BTreeMap::<_, DirectoryLosses>::new();
         for (_, loss) in passed.iter().filter(|(at_ms, loss)| may_be_apart(*at_ms, loss)) {
             directories.entry(loss.deletion.parent).or_default().now += 1;
         }
         let mut emptied = BTreeSet::new();
-        for (.., loss) in held.breaker.losses().filter(|it| matches!(it.2.fate, Fate::Held(_))) {
+        for (.., loss) in
+            held.breaker.losses().filter(|(.., loss)| matches!(loss.fate, Fate::Held(_)))
+        {
             emptied.insert(loss.deletion.parent);
-            directories.entry(loss.deletion.parent).and_modify(|it| it.earlier += 1);
+            directories.entry(loss.deletion.parent).and_modify(|losses| losses.earlier += 1);
         }
+        // Such a deletion is unrelated if its directory keeps most of its entries, with the held ones counted as lost.
         let intact = self.intact_directories(&directories)?;
         let is_apart = |(at_ms, loss): &(u64, Loss)| {
             may_be_apart(*at_ms, loss) && intact.contains(&loss.deletion.parent)
         };
+        // Many of those are an accident again: one that takes a file from each directory. The deletions that passed
+        // beside a hold were limited in number when they passed, and stay out.
+        let passed_before = |(_, loss): &(u64, Loss)| loss.fate == Fate::Passed;
         let are_few =
-            passed.iter().filter(|it| is_apart(it) && it.1.fate == Fate::Passed).count() <= FEW;
-        passed.retain(|it| !is_apart(it) || !are_few && it.1.fate == Fate::Passed);
+            passed.iter().filter(|entry| is_apart(entry) && passed_before(entry)).count() <= FEW;
+        passed.retain(|entry| !is_apart(entry) || (!are_few && passed_before(entry)));
         let from_ms = passed.iter().map(|(at_ms, _)| *at_ms).fold(began_ms, u64::min);
         // Files that had a copy did not count towards the hold, but are part of the same accident.
         let mut paths = self.deletions.vacancies.take_copies(from_ms, &emptied);
+        // Directories are not counted as losses either. One that the log still has is in the hold, or was made again.
         for path in self.deletions.vacancies.deleted_since(from_ms) {
-            paths.extend(self.index.resolve(path)?.is_none().then(|| path.clone()));
+            if self.index.resolve(path)?.is_none() {
+                paths.insert(path.clone());
+            }
         }
         for (_, Loss { deletion, .. }) in passed {
             self.deletions.held.set_fate(deletion.file, Fate::Escaped(number));
@@ -98,13 +114,17 @@ impl Engine {
         decider: Decider,
         choice: &HoldChoice,
     ) -> Result<(), Fatal> {
+        // If there is no such hold, `reject` answers with the error below.
         let holds = self.chosen_holds(choice).unwrap_or_default();
         let mut paths = Vec::new();
         for path in self.deletions.rejections.take_escaped(&holds) {
-            // Its deletion may still be in flight.
+            // While a proposal is in flight, it may contain this deletion, which the history does not show yet.
+            // `restore_of` checks the path again.
             let is_owed =
                 self.outbound.in_flight.is_some() || self.own_deletion_at(&path)?.is_some();
-            paths.extend(is_owed.then_some(path));
+            if is_owed {
+                paths.push(path);
+            }
         }
         let answer = self.reject(choice)?;
         if paths.is_empty() {
@@ -119,7 +139,9 @@ impl Engine {
     pub(in crate::engine) fn rejections_pass(&mut self) -> Result<(), Fatal> {
         let had_open = self.deletions.rejections.has_open();
         self.deletions.rejections.take_outcome();
-        // The deletions that were in flight at the rejection have to land first.
+        // The deletions that were in flight at the rejection have to land first, and the log must be applied: otherwise
+        // `restore_of` would not find them in the history, and skip their files. A restore that fails is given up in
+        // the end, so none begins without a leader or while writes are halted.
         while self.outbound.in_flight.is_none()
             && self.is_live()
             && self.knows_leader()
@@ -152,11 +174,13 @@ impl Engine {
         Ok(())
     }
 
-    /// The version that this node deleted last at a path, if the path is still free.
+    /// The version that this node deleted last at a path, if the path is still free. A rejection must not undo the
+    /// deletion of another host, nor replace a later file.
     fn own_deletion_at(&self, path: &RelPath) -> Result<Option<HistoryRow>, Fatal> {
         let last = self.index.newest_history(&HistoryFilter::Path(path), 1)?.pop();
         let is_free = self.index.resolve(path)?.is_none();
-        Ok(last.filter(|it| is_free && (it.reason, it.displaced_by) == (Reason::Deleted, self.me)))
+        Ok(last
+            .filter(|row| is_free && row.reason == Reason::Deleted && row.displaced_by == self.me))
     }
 
     /// The transaction that restores what this node deleted last at these paths.
@@ -167,6 +191,7 @@ impl Engine {
             else {
                 continue;
             };
+            // Until all members are upgraded to this level, a restore can only name an old version of a file.
             let content = if self.index.level() >= Level::RULES {
                 Source::Past(Box::new(FileData { body, attributes }))
             } else if body == Body::Directory {
@@ -175,6 +200,7 @@ impl Engine {
             } else {
                 Source::Version(path.clone(), made)
             };
+            // A file that takes the path before the restore is committed must not be overwritten.
             restore.checks.push(Check { path: path.clone(), expect: Expect::Absent });
             restore.steps.push(Step::Put { path: path.clone(), content });
         }

@@ -1,4 +1,7 @@
-//! Losses that no guard counts, with or without cuts.
+//! The deletions and overwrites that do not count towards a hold: paths with `hold=never`, versions that a snapshot
+//! keeps, and files that git has packed.
+//!
+//! These functions need no engine, because the guard for the cuts of a service asks the same questions.
 
 use pickbox_fs::Folder;
 use pickbox_types::brake::DisplacedVersion;
@@ -16,20 +19,25 @@ pub(in crate::engine) fn is_never_held(
     index.rules().policy(path.as_bytes(), is_directory).hold == Holding::Never
 }
 
-/// Whether a snapshot keeps a version.
+/// Whether a snapshot keeps a version that is being displaced. The version was current until now, so every snapshot
+/// since it was made has it.
 pub(in crate::engine) fn is_in_snapshot(index: &IndexDb, version: DisplacedVersion) -> bool {
     index.snapshots().all().iter().any(|snapshot| snapshot.index >= version.made)
 }
 
-/// Whether a deleted path was an object or a ref of a repository that still has a place for packed ones. This asks the
-/// disk, since the rows of a service are behind its cut.
+/// Whether a deleted path was an object or a ref of a repository that still has a place for packed ones.
+///
+/// `git gc` deletes such files by the thousand after packing them, and loses nothing. If the whole repository is
+/// deleted, the packs go too, and the deletions count. This asks the disk, since the rows of a service only show its
+/// last cut.
 pub(in crate::engine) fn is_packed_on_disk(folder: &Folder, path: &RelPath) -> bool {
     let Some((parent, name)) = path.split() else { return false };
     let Some((objects, fan_out)) = parent.split() else { return false };
     if is_loose_object(&fan_out, &name) || is_part_of_pack(&fan_out, &name) {
         return has_of_git(folder, &objects, "pack");
     }
-    repository_of_refs(&parent).is_some_and(|it| has_of_git(folder, &it, "packed-refs"))
+    repository_of_refs(&parent)
+        .is_some_and(|repository| has_of_git(folder, &repository, "packed-refs"))
 }
 
 /// The repository whose `refs` contain a directory.
@@ -61,6 +69,7 @@ pub(super) fn is_part_of_pack(directory: &Name, name: &Name) -> bool {
     directory.as_bytes() == b"pack" && matches!(digits, 40 | 64)
 }
 
+/// Whether one of git's files may be in a directory. A look that fails does not count as absence.
 pub(super) fn has_of_git(folder: &Folder, directory: &RelPath, name: &str) -> bool {
     folder.look(&directory.join(&Name::made(name.to_owned()))).may_exist()
 }

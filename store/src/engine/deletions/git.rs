@@ -1,10 +1,12 @@
-//! Finds deletions that git made itself and whose files it still has (trap T20).
+//! Finds deletions that git made itself and whose files it still has, so that they do not count as a mass deletion.
 //!
 //! git deletes objects by the thousand when a pack has them, refs when `packed-refs` has them, and files of the work
 //! tree when another commit is checked out. It removes such a file together with its path in the index, and all files
 //! of the index are among its objects. So a file whose path left the index was deleted by git, which still has it. A
 //! file whose path is still in the index, or never was, was deleted by somebody else. All this holds only while the
 //! repository itself exists.
+//!
+//! In this file, "index" means git's index, and `top` is the top directory of a work tree.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +31,8 @@ use crate::placed::{LocalId, Placed};
 const PACKS_MAX: usize = 64;
 
 impl Engine {
-    /// A path was reported by the watcher: if it is the index of a work tree, or leads to one, that is read.
+    /// Reads the index of a work tree if a reported path is that index, a part of a split index, or a `.git` that leads
+    /// to it. Each version must be read when it appears, since only two versions show which paths git removed.
     pub(in crate::engine) fn saw_index(&mut self, path: &RelPath) {
         let name = path.as_bytes().rsplit(|byte| *byte == b'/').next().unwrap_or_default();
         let is_index = name == b"index" || name.starts_with(b"sharedindex.");
@@ -44,6 +47,8 @@ impl Engine {
         if name.as_bytes() == b".git" {
             return self.read_index(&above);
         }
+        // The index of a submodule or linked work tree is in a directory of another name. Names can repeat, so the link
+        // is followed to make sure.
         for top in self.deletions.repositories.linked_to(&name) {
             if self.git_directory(&top) == directory {
                 self.read_index(&top);
@@ -51,7 +56,8 @@ impl Engine {
         }
     }
 
-    /// A walk listed a directory: if it is a repository or a linked work tree that is not known yet, its index is read.
+    /// Reads the index of a repository or linked work tree that a walk has found, unless it is known already. Without
+    /// this first version, the first checkout after a start would be held.
     pub(in crate::engine) fn passed_by(&mut self, directory: &RelPath, looks: &[(Name, Stat)]) {
         if let Some((top, _)) = directory.split().filter(|(_, name)| name.as_bytes() == b".git")
             && !self.deletions.repositories.is_known(&top)
@@ -85,7 +91,8 @@ impl Engine {
             .unwrap_or_else(|| top.join(&dot_git))
     }
 
-    /// The directory of the folder that a path in one of git's files leads to.
+    /// The directory of the folder that a path in one of git's files leads to. An absolute path has several readings;
+    /// the first one that has a `HEAD` is a git directory.
     fn find_of_git(&self, from: &RelPath, written: &[u8]) -> Option<RelPath> {
         git_paths::candidates(from, written)
             .into_iter()
@@ -96,6 +103,7 @@ impl Engine {
         let directory = self.git_directory(top);
         let sibling = |name: &Name| self.read_of_git(&directory, name);
         let Some(bytes) = sibling(&named("index")) else { return };
+        // An index that cannot be parsed proves nothing, so deletions in its work tree count as any others.
         let Some(paths) = checked_out(&bytes, sibling, hash) else {
             self.deletions.repositories.remove(top);
             return;
@@ -115,7 +123,7 @@ impl Engine {
         tops.iter().any(|top| has_of_git(&self.disk.folder, &self.git_directory(top), "index.lock"))
     }
 
-    /// The work trees of fresh deletions.
+    /// The work trees that contain deletions which await the mass-deletion check.
     pub(in crate::engine) fn work_trees_of_fresh(&self) -> Result<BTreeSet<RelPath>, Fatal> {
         let mut tops = BTreeSet::new();
         if self.deletions.repositories.is_empty() {
@@ -134,6 +142,7 @@ impl Engine {
         rows: &BTreeSet<LocalId>,
     ) -> Result<BTreeSet<LocalId>, Fatal> {
         let mut kept = BTreeSet::new();
+        // Both are caches: whether each repository is intact, and the values in its `packed-refs`.
         let mut sound = BTreeMap::new();
         let mut refs = BTreeMap::new();
         for id in rows {
@@ -164,7 +173,8 @@ impl Engine {
         Ok(kept)
     }
 
-    /// Whether the repository of a work tree has the files that every repository has (gitrepository-layout(5)).
+    /// Whether the repository of a work tree has the files that every repository has (gitrepository-layout(5)). If it
+    /// is being deleted with its work tree, git no longer has the files.
     fn is_sound(&self, top: &RelPath) -> Result<bool, Fatal> {
         let own = self.git_directory(top);
         // The work trees of one repository share its objects and refs.
@@ -220,6 +230,8 @@ impl Engine {
         row: &Placed,
         read: &mut BTreeMap<RelPath, BTreeSet<ContentId>>,
     ) -> Result<bool, Fatal> {
+        // A ref is an object id of 40 or 64 digits and a newline. The deleted file cannot be read, so its hash is
+        // compared.
         let Some(Body::File { size: 41 | 65, content }) =
             row.base.as_ref().map(|base| &base.view.body)
         else {

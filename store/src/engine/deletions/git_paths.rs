@@ -1,4 +1,7 @@
 //! Reads the paths that git writes into the files `.git` and `commondir` (gitrepository-layout(5)).
+//!
+//! A submodule or linked work tree finds its index and objects through them. The mass-deletion check follows them to
+//! learn whether git still has the files that were deleted from a work tree.
 
 use pickbox_types::name::{Name, PATH_BYTES_MAX, RelPath};
 
@@ -17,6 +20,7 @@ pub(super) fn last_name(written: &[u8]) -> Option<Name> {
 /// An absolute path begins with the place of the folder, as the host that wrote it sees that. So any ending of it may
 /// be the path in the folder.
 pub(super) fn candidates(from: &RelPath, written: &[u8]) -> Vec<RelPath> {
+    // No real path is so long, and the work below grows with the square of the length.
     if written.len() > PATH_BYTES_MAX {
         return Vec::new();
     }
@@ -32,7 +36,7 @@ fn parts(written: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
     parts.filter(|part| !matches!(*part, b"" | b"."))
 }
 
-/// `None` if the path leaves the folder.
+/// The path that `parts` lead to from a directory; `None` if they leave the folder or are no valid names.
 fn follow<'p>(from: &RelPath, mut parts: impl Iterator<Item = &'p [u8]>) -> Option<RelPath> {
     parts.try_fold(from.clone(), |path, part| match part {
         b".." => path.split().map(|(above, _)| above),

@@ -1,7 +1,8 @@
-//! Deletions of this disk before they are proposed (trap T20).
+//! The state of the mass-deletion check and of its holds, and the messages about a hold.
 //!
-//! They are known only to the node where the files were deleted. The rule is in [`pickbox_types::breaker`]. The row of a
-//! deleted file is in one of these states, which [`Pending`] owns:
+//! A deletion is known only to the node where the file was deleted, until that node proposes it. The *breaker*
+//! ([`pickbox_types::breaker`]) counts the files that were lost within its *window* of ten minutes, and says when they
+//! are too many. The row of a deleted file is in one of these states, which [`Pending`] owns:
 //!
 //! - *fresh*: not weighed yet ([`crate::engine::deletions::weigh`]). None is weighed before the watcher has reported all
 //!   deletions that it knows ([`Sighting::DeletionsComplete`](pickbox_types::observation::Sighting::DeletionsComplete)), nor
@@ -31,6 +32,7 @@ use crate::placed::{HoldNote, LocalId};
 pub(in crate::engine) struct HeldDeletions {
     pub(in crate::engine) rule: HoldRule,
     pub(in crate::engine) breaker: Breaker<Loss>,
+    /// The latest run of deletions less than 2 s apart, which are weighed together.
     pub(in crate::engine) series: Series,
     /// Whether the watcher may report more deletions at once.
     gathering: bool,
@@ -38,8 +40,9 @@ pub(in crate::engine) struct HeldDeletions {
     walking: bool,
     /// The git work trees of the fresh deletions, while these wait for git.
     pub(super) work_trees: Option<BTreeSet<RelPath>>,
-    /// The inodes of deleted files, with their birth times, and their change times if they had the content of their
-    /// base.
+    /// The rows of fresh deletions by inode number, in case a file turns up elsewhere and was only moved. Each has its
+    /// birth time, which tells it from a new file with the same number. It has its change time too if it had the
+    /// content of its base, so that it need not be read again.
     pub(in crate::engine) gone: HashMap<u64, (LocalId, Time, Option<Time>)>,
     /// Facts about holds by number. Those without rows are dropped with the next hold.
     pub(super) holds: BTreeMap<u32, HoldFacts>,
@@ -58,12 +61,13 @@ pub(in crate::engine) struct HeldDeletions {
 pub(super) struct HoldFacts {
     pub(super) since_ms: u64,
     pub(super) kind: HoldKind,
-    /// The directories of its rows.
+    /// The directories of its rows. A deletion of one of them must not pass while the rows are held.
     directories: BTreeSet<LocalId>,
     /// Until when new files can end it, in milliseconds of this run.
     young_until_ms: u64,
-    /// The number of its losses, and of those that were replaced since.
+    /// The number of its deleted files that the breaker counted.
     lost: u64,
+    /// How many of those are back, have a copy, or were replaced since.
     replaced: u64,
 }
 
@@ -108,12 +112,13 @@ impl HeldDeletions {
         self.walking
     }
 
-    /// Whether the watcher has reported all that it knows, or the fresh deletions have waited long enough.
+    /// Whether the fresh deletions may be weighed: the watcher has reported all that it knows, or they have waited long
+    /// enough. The end of a walk is always awaited, since it may show that the files were only moved.
     pub(super) fn is_reported(&self, now_ms: u64) -> bool {
         !self.walking && (!self.gathering || self.series.waited_ms(now_ms) >= WAIT_MS_MAX)
     }
 
-    /// The fresh deletions pass or are held now.
+    /// Drops what was kept for the fresh deletions, which pass or are held now.
     pub(super) fn decided(&mut self) {
         self.series.decided();
         self.work_trees = None;
@@ -132,16 +137,18 @@ impl HeldDeletions {
         std::mem::replace(&mut self.holds.entry(number).or_default().kind, kind) != kind
     }
 
-    /// Notes that the histories have no room for the deleted files of a hold.
+    /// Notes that the histories have no room for the deleted files of a hold. A hold of overwrites keeps its kind,
+    /// which implies that already and says that not all its rows are deletions.
     pub(super) fn note_lack_of_room(&mut self, number: u32, newest: FileId) {
         if let Some(facts) =
-            self.holds.get_mut(&number).filter(|it| it.kind != HoldKind::Overwrites)
+            self.holds.get_mut(&number).filter(|facts| facts.kind != HoldKind::Overwrites)
         {
             facts.kind = HoldKind::LargeDeletions(newest);
         }
     }
 
-    /// Notes what became of a deletion, if the breaker counts it.
+    /// Notes what became of a deletion, if the breaker counts it. A held or escaped one (that passed before its hold
+    /// began) adds to the losses of its hold.
     pub(super) fn set_fate(&mut self, file: FileId, fate: Fate) {
         let Some(loss) = self.breaker.get_mut(file) else { return };
         loss.fate = fate;
@@ -158,20 +165,27 @@ impl HeldDeletions {
     /// Whether at least half of the losses of a hold were replaced. One new file must not end a hold that was made for
     /// one file too many.
     pub(super) fn is_mostly_replaced(&self, number: u32) -> bool {
-        self.holds.get(&number).is_some_and(|it| it.replaced > 0 && it.replaced * 2 >= it.lost)
+        self.holds
+            .get(&number)
+            .is_some_and(|facts| facts.replaced > 0 && facts.replaced * 2 >= facts.lost)
     }
 
-    /// The holds that new files can still end.
+    /// The holds that new files can still end, as when an installer deletes first and writes later.
+    ///
+    /// Only a young hold for the number of files can end so: new files do not bring back bytes that no history has room
+    /// for. With the rule off, the breaker would find nothing wrong with any hold, so a hold from an earlier run is
+    /// left to a person.
     pub(super) fn releasable(&self, now_ms: u64) -> Vec<u32> {
         let is_young =
-            |it: &HoldFacts| it.kind == HoldKind::Deletions && now_ms < it.young_until_ms;
-        let holds = self.holds.iter().filter(|(_, it)| is_young(it) && self.rule != HoldRule::Off);
+            |facts: &HoldFacts| facts.kind == HoldKind::Deletions && now_ms < facts.young_until_ms;
+        let holds =
+            self.holds.iter().filter(|(_, facts)| is_young(facts) && self.rule != HoldRule::Off);
         holds.map(|(number, _)| *number).collect()
     }
 
     /// Whether all rows of a hold are deletions.
     pub(super) fn has_only_deletions(&self, number: u32) -> bool {
-        let kind = self.holds.get(&number).map(|it| it.kind);
+        let kind = self.holds.get(&number).map(|facts| facts.kind);
         matches!(kind, Some(HoldKind::Deletions | HoldKind::LargeDeletions(_)))
     }
 
@@ -182,23 +196,26 @@ impl HeldDeletions {
 
     /// The directories that have held rows, or had some.
     pub(super) fn directories(&self) -> impl Iterator<Item = LocalId> + '_ {
-        self.holds.values().flat_map(|it| &it.directories).copied()
+        self.holds.values().flat_map(|facts| &facts.directories).copied()
     }
 
     /// Whether overwrites wait for a decision.
     pub(in crate::engine) fn holds_overwrites(&self, pending: &Pending) -> bool {
-        self.open(pending).any(|it| it.kind == HoldKind::Overwrites)
+        self.open(pending).any(|facts| facts.kind == HoldKind::Overwrites)
     }
 
     /// The holds of the last run that are younger than the window, by the wall clock; none after the first call. The
-    /// newest of them takes more deletions.
+    /// newest of them takes more deletions. So a restart during an accident does not split it into two holds. Holds of
+    /// ignore rules are left out, since they have no deletions.
     pub(super) fn recall(&mut self, pending: &Pending, now_ms: u64, wall_ms: u64) -> Vec<u32> {
         if std::mem::replace(&mut self.has_recalled, true) {
             return Vec::new();
         }
         self.drop_decided(pending);
         let mut young = Vec::new();
-        for (number, facts) in self.holds.iter_mut().filter(|(_, it)| it.kind != HoldKind::Rules) {
+        for (number, facts) in
+            self.holds.iter_mut().filter(|(_, facts)| facts.kind != HoldKind::Rules)
+        {
             let left_ms = (facts.since_ms + WINDOW_MS).saturating_sub(wall_ms).min(WINDOW_MS);
             if left_ms > 0 {
                 facts.young_until_ms = now_ms + left_ms;
@@ -213,14 +230,16 @@ impl HeldDeletions {
     /// The hold for new deletions: the newest one if it is recent, or a new one.
     pub(super) fn hold_for(&mut self, pending: &Pending, now_ms: u64, wall_ms: u64) -> HoldNote {
         self.drop_decided(pending);
-        // Overwrites may be slow, and one decision must cover them all.
+        // A hold of overwrites takes more changes at any age: overwriting may be slow, and one decision must cover it
+        // all.
         let of_overwrites = self.holds.iter().rfind(|(_, held)| held.kind == HoldKind::Overwrites);
-        let open = self
+        let of_overwrites = of_overwrites
+            .map(|(number, facts)| HoldNote { number: *number, since_ms: facts.since_ms });
+        let recent = self
             .newest
-            .filter(|(note, until)| *until >= now_ms && self.holds.contains_key(&note.number))
-            .or(of_overwrites
-                .map(|(number, it)| (HoldNote { number: *number, since_ms: it.since_ms }, 0)));
-        let note = open.map_or_else(|| self.new_hold(now_ms, wall_ms), |(note, _)| note);
+            .filter(|(note, until)| *until >= now_ms && self.holds.contains_key(&note.number));
+        let open = recent.map(|(note, _)| note).or(of_overwrites);
+        let note = open.unwrap_or_else(|| self.new_hold(now_ms, wall_ms));
         self.newest = Some((note, now_ms + WINDOW_MS));
         note
     }
@@ -246,7 +265,7 @@ impl HeldDeletions {
 }
 
 impl HoldFacts {
-    /// Whether the histories have no room for what it holds.
+    /// Whether the hold exists because the histories have no room for the old versions of its files.
     pub(super) fn lacks_room(&self) -> bool {
         matches!(self.kind, HoldKind::Overwrites | HoldKind::LargeDeletions(_))
     }

@@ -1,5 +1,9 @@
-//! Holds deletions until a person decides, and lists them. Their states are in
-//! [`crate::engine::deletions::held_deletions`].
+//! Puts deletions into a hold, and carries out a person's approval or rejection.
+//!
+//! A *hold* is changes of this node that are not proposed until a person decides. `weigh.rs` says which deletions are
+//! held, by the count of recent losses in the *breaker*. Each held row stores its hold, so that a restart does not send
+//! the deletion. A large hold is filled and decided a *slice* of rows in each pass, so that the engine keeps answering;
+//! the *intake* is the rows that have yet to enter it.
 
 use std::collections::BTreeSet;
 
@@ -29,27 +33,35 @@ const GONE_MAX: usize = 262_144;
 const NUMBER_FILE: &str = "holds.";
 
 impl Engine {
-    /// The comparison says that a file was deleted here: adds its row to the deletions, or to the outbox.
+    /// Routes the deletion of a file that the log still has: to the outbox, back into its hold, or to the mass-deletion
+    /// check.
     pub(in crate::engine) fn vanished_for_good(
         &mut self,
         id: LocalId,
         row: &Placed,
     ) -> Result<(), Fatal> {
+        // Each service's changes are queued apart from those of the rest of the folder.
         self.note_zone(id)?;
         match row.hold {
             Some(HoldState::Approved | HoldState::OverwriteApproved) => {
-                self.pending.approve_deletion(id)
+                self.pending.approve_deletion(id);
             }
+            // This comes before the stored hold, so that a new rule also frees a row that was held earlier.
             _ if self.is_never_held_row(row)? => self.pending.approve_deletion(id),
+            // The row was held before, perhaps in the last run.
             Some(HoldState::Held(note) | HoldState::Overwrite(note)) => {
                 self.deletions.held.note_hold(note, row.parent);
                 self.pending.hold(id, note.number);
             }
+            // A hold of ignore rules was about the file's content or path. Its deletion is a new change.
             None | Some(HoldState::Rules(..)) => {
                 let before = self.pending.weighing_count();
                 self.pending.check_deletion(id);
+                // Only a new deletion prolongs the series, and not a row that is compared again.
                 if self.pending.weighing_count() > before {
-                    let decided = self.deletions.intake.as_ref().map_or(0, |it| it.rows.len());
+                    // The rows of the intake still count as weighing, but belong to a series that is decided.
+                    let decided =
+                        self.deletions.intake.as_ref().map_or(0, |intake| intake.rows.len());
                     let waiting = before.saturating_sub(decided);
                     self.deletions.held.series.deleted(waiting, self.clock.now_ms);
                 }
@@ -60,26 +72,31 @@ impl Engine {
 
     /// Whether the rule `hold=never` covers a row: at its path in the log, if it has one.
     pub(super) fn is_never_held_row(&self, row: &Placed) -> Result<bool, Fatal> {
+        // Most folders have no such rule, and need no path for each deleted file.
         if !self.index.rules().has(&Assignment::Hold(Holding::Never)) {
             return Ok(false);
         }
         let (path, is_directory) = match &row.base {
             Some(base) => (self.index.path_of(base.id)?, base.view.body == Body::Directory),
-            None => (self.path_of_row(row.parent)?.map(|it| it.join(&row.name)), false),
+            None => (self.path_of_row(row.parent)?.map(|parent| parent.join(&row.name)), false),
         };
         Ok(path.is_some_and(|path| is_never_held(&self.index, &path, is_directory)))
     }
 
     /// Releases the held changes that a new rule `hold=never` covers.
     pub(in crate::engine) fn release_exempt(&mut self) -> Result<(), Fatal> {
-        let held: Vec<_> = self.undecided_holds().flat_map(|it| self.pending.held_in(it)).collect();
+        let held: Vec<_> =
+            self.undecided_holds().flat_map(|number| self.pending.held_in(number)).collect();
         let mut exempt = BTreeSet::new();
         for id in held {
-            // What would be ignored is counted again.
+            // A held change of ignore rules is always released. The next draft counts its files again, without the
+            // exempt ones, and holds it anew if they are still too many.
             if let Some(row) = self.row(id)?
                 && (self.is_never_held_row(&row)? || matches!(row.hold, Some(HoldState::Rules(..))))
             {
-                row.base.and_then(|base| self.deletions.held.breaker.remove(base.id));
+                if let Some(base) = row.base {
+                    self.deletions.held.breaker.remove(base.id);
+                }
                 exempt.insert(id);
             }
         }
@@ -89,7 +106,10 @@ impl Engine {
     /// Stores the inode of a deleted file, because it may turn up elsewhere.
     pub(in crate::engine) fn remember_gone(&mut self, id: LocalId, row: &Placed) {
         let Some(Seen { stat, body, .. }) = &row.seen else { return };
+        // Inode numbers are reused. Without a birth time, a new file could be taken for the deleted one.
         if stat.btime != Time::default() && self.deletions.held.gone.len() < GONE_MAX {
+            // With the change time, a file that turns up unchanged gets the content of its base without being read. So
+            // the time is kept only if that content is certain, and not suspected of corruption.
             let is_as_base = body.as_ref() == row.base.as_ref().map(|base| &base.view.body)
                 && self.certain_content(id, row).is_some()
                 && self.scrubs.doubts.risk(id).is_none();
@@ -98,7 +118,8 @@ impl Engine {
         }
     }
 
-    /// The row of a deleted file with this inode: the file was moved.
+    /// The row of a deleted file with this inode: the file was moved. That counts only while the deletion awaits the
+    /// mass-deletion check; afterwards the file is a new one.
     pub(in crate::engine) fn gone_as(
         &self,
         stat: &Stat,
@@ -126,12 +147,15 @@ impl Engine {
         Ok(())
     }
 
+    /// Stores the number of a new hold, so that no later run uses it again: a late approval could decide the wrong
+    /// hold.
     pub(super) fn remember_number(&self, number: u32) -> Result<(), Fatal> {
         let root = self.disk.state.dir()?;
         let former = files_called(&root, NUMBER_FILE)?;
         let name = Name::made(format!("{NUMBER_FILE}{number}"));
         let file = NewFile { bytes: &[], properties: Properties::OURS, xattrs: Xattrs::NONE };
         match root.write_new(&name, file) {
+            // A full disk must not prevent the hold. The former file stays, and the rows have the new number.
             Err(FolderError::NoSpace(_)) => return Ok(()),
             made => made?,
         };
@@ -150,8 +174,8 @@ impl Engine {
         Ok(note)
     }
 
-    /// Holds deletions, and those that passed before but are not proposed yet. The files of the rows in `overwritten`
-    /// were replaced by others. Returns the number of the hold.
+    /// Holds deletions, and those that passed before but are not proposed yet, since they may be the start of the same
+    /// accident. The files of the rows in `overwritten` were replaced by others. Returns the number of the hold.
     pub(super) fn hold(
         &mut self,
         mut rows: Vec<LocalId>,
@@ -170,6 +194,7 @@ impl Engine {
                 self.deletions.held.note_kind(note.number, HoldKind::Overwrites);
                 self.enter_hold(id, note, HoldState::Overwrite(note))?;
             } else if self.pending.is_weighing(id) {
+                // Nothing is weighed or proposed for it while there is an intake, so it can wait for its slice.
                 intake.rows.push(id);
             } else {
                 // It is in the outbox, and would be proposed before its turn.
@@ -195,6 +220,7 @@ impl Engine {
             }
         }
         if intake.rows.is_empty() {
+            // New files may have replaced the deleted ones meanwhile, which would end the hold.
             self.deletions.reviews.owe(self.clock.now_ms);
         } else {
             self.deletions.intake = Some(intake);
@@ -221,6 +247,7 @@ impl Engine {
         let Some(mut row) = self.row(id)? else { return Ok(()) };
         row.hold = approval;
         self.set_row(id, Some(&row))?;
+        // Otherwise the deletion would be weighed, and perhaps held, once more.
         if row.seen.is_none() {
             self.pending.approve_deletion(id);
         }
@@ -262,10 +289,10 @@ impl Engine {
         self.row(id).is_ok_and(|row| row.as_ref().is_some_and(is_overwritten))
     }
 
-    /// Whether a row is held because it would ignore many files.
+    /// Whether a row is held because its change would make the ignore rules match many replicated files.
     pub(in crate::engine) fn is_held_rules(&self, id: LocalId) -> bool {
         self.row(id)
-            .is_ok_and(|row| matches!(row.and_then(|it| it.hold), Some(HoldState::Rules(..))))
+            .is_ok_and(|row| matches!(row.and_then(|row| row.hold), Some(HoldState::Rules(..))))
     }
 
     /// Notes a person's decision about these rows, which are still held, and returns the answer.
@@ -277,10 +304,12 @@ impl Engine {
     ) -> Answer {
         let count = rows.len();
         let done = if verdict == Verdict::Pass { "approved" } else { "rejected" };
+        // A hold of ignore rules has no part in the counts of deletions and overwrites, so these go on.
         if rows.iter().all(|id| self.is_held_rules(*id)) {
             log::warn!("event=ignore_rules_{done} count={count}");
             return Answer::OverwritesDecided { count };
         }
+        // A decision starts a new count. With the old one, the next single deletion would be held again.
         self.deletions.held.breaker = Breaker::default();
         if self.deletions.held.open(&self.pending).any(HoldFacts::lacks_room) {
             self.overwrites_decided(verdict);
@@ -310,9 +339,11 @@ impl Engine {
             Ok(holds) => holds,
             Err(why) => return Ok(Answer::NoHold(why)),
         };
+        // The answer reads from the summaries whether overwrites were held, so they must be up to date.
         self.summarise_holds(usize::MAX)?;
         let mut rows: BTreeSet<_> =
             holds.iter().flat_map(|number| self.pending.held_in(*number)).collect();
+        // The decision also covers the rows that have yet to enter the hold.
         if let Some(intake) = &self.deletions.intake
             && holds.contains(&intake.hold.number)
         {
@@ -324,7 +355,7 @@ impl Engine {
         Ok(answer)
     }
 
-    /// Carries out a slice of the open decisions, and of the work on the summaries.
+    /// Carries out a slice of the intake or of the open decisions, and updates the summaries that `status` shows.
     pub(in crate::engine) fn holds_pass(&mut self) -> Result<(), Fatal> {
         if self.deletions.intake.is_some() {
             // This comes first, because a decision skips the rows that are not held.
@@ -348,6 +379,7 @@ impl Engine {
         self.deletions.intake.is_some() || !self.deletions.decisions.is_empty()
     }
 
+    /// Approves (`Verdict::Pass`) or rejects (`Verdict::Hold`) the held change of one row.
     fn decide_row(&mut self, verdict: Verdict, turn: Turn) -> Result<(), Fatal> {
         let (Turn::First(id) | Turn::Last(id)) = turn;
         // Since the decision, the file may have come back, or have been changed on another host.
@@ -376,12 +408,13 @@ impl Engine {
             return self.release_row(id, Some(approval));
         }
         self.pending.forget_deletion(id);
+        // A directory that is still on the disk can only be held for its rename.
         if row.is_seen_directory() {
             self.reject_rename(id, row)
         } else if row.seen.is_some() {
             self.reject_overwrite(id, row)
         } else {
-            // A file of the log without a row is placed.
+            // Without its row, the deleted file is a file of the log that this disk lacks, so it is placed again.
             self.set_row(id, None)
         }
     }

@@ -1,4 +1,7 @@
-//! Lists the holds of this node, and their files.
+//! Lists the holds of this node and their files, for `status` and `pickbox held`.
+//!
+//! A *hold* is changes that await a person's approval. It can have very many rows, so its line comes from a summary
+//! that follows the rows, and its files are sent in pages.
 
 use pickbox_types::name::RelPath;
 use pickbox_types::node_status::HeldOverwrites;
@@ -23,7 +26,10 @@ impl Engine {
     pub(in crate::engine) fn holds(&mut self) -> Result<Vec<HoldLine>, Fatal> {
         self.summarise_holds(usize::MAX)?;
         let mut lines = Vec::new();
-        for number in self.pending.holds().filter(|it| !self.deletions.decisions.covers(*it)) {
+        // A decided hold keeps rows until they have had their turn, but needs no person any more.
+        for number in
+            self.pending.holds().filter(|number| !self.deletions.decisions.covers(*number))
+        {
             let Some(held) = self.deletions.held.holds.get(&number) else { continue };
             let Some(summary) = self.deletions.summaries.get(number) else { continue };
             let mut paths = Vec::new();
@@ -31,6 +37,7 @@ impl Engine {
                 paths.extend(self.path_of_row(id)?);
             }
             let id = self.hold_name(number);
+            // Some overwrites were replicated before the hold began. `undo_since` is the entry from which to undo them.
             let overwrites = (summary.overwritten > 0).then(|| HeldOverwrites {
                 id: id.clone(),
                 files: summary.overwritten,
@@ -61,13 +68,14 @@ impl Engine {
         Ok(())
     }
 
+    /// What the summaries need to know of a row; `None` if it is in no hold.
     fn held_row(&self, id: LocalId) -> Result<Option<HeldRow>, Fatal> {
         let Some(hold) = self.pending.hold_of(id) else { return Ok(None) };
         let Some(row) = self.row(id)? else { return Ok(None) };
         let is_directory = row.base.as_ref().is_some_and(|base| base.view.body == Body::Directory);
         // Of the directories only a held rename is named, which is how clients tell it from a deletion.
-        let is_named = !is_directory
-            || self.deletions.held.holds.get(&hold).is_some_and(|it| it.kind == HoldKind::Rules);
+        let facts = || self.deletions.held.holds.get(&hold);
+        let is_named = !is_directory || facts().is_some_and(|facts| facts.kind == HoldKind::Rules);
         let path = if is_named { self.path_of_row(id)? } else { None };
         let path = path.map(|path| path.as_bytes().into());
         Ok(Some(HeldRow { hold, is_directory, is_overwritten: is_overwritten(&row), path }))
@@ -91,7 +99,9 @@ impl Engine {
                 engine.each_record_below(FileId::ROOT, |path, _, record| {
                     let is_listed =
                         record.body != Body::Directory && rules.certainly_by(path, false).is_some();
-                    paths.extend(is_listed.then(|| path.clone()));
+                    if is_listed {
+                        paths.push(path.clone());
+                    }
                 })?;
             }
             paths.sort_unstable();
@@ -99,6 +109,8 @@ impl Engine {
         })
     }
 
+    /// A page of the paths that `list` gives, without the first `skip`. The list is made for the first page and kept
+    /// until the last, so that changes in between neither shift the pages nor cost another listing.
     fn page_of(
         &mut self,
         number: u32,
@@ -125,6 +137,7 @@ impl Engine {
     fn files_of_hold(&mut self, number: u32) -> Result<Vec<RelPath>, Fatal> {
         let mut paths = Vec::new();
         for id in self.pending.held_in(number).collect::<Vec<_>>() {
+            // The row is an ignore file or a renamed directory. What is at stake is the files that it would ignore.
             if self.is_held_rules(id) {
                 paths.extend(self.ignored_by_change(id)?);
             } else if self.is_no_directory(id)? {

@@ -1,8 +1,11 @@
-//! Finds the deletions that count as losses. These do not:
+//! Finds the deletions that are *losses*: those that the *breaker* counts to detect a mass deletion. These are none:
 //!
 //! - of a file whose content another remaining file has: it was copied and removed ([`pickbox_types::data_loss`]);
 //! - of what git still has ([`super::git`]);
 //! - of a path with the rule `hold=never`.
+//!
+//! Directories are no losses either. A *survey* holds what was read about many deletions ahead of the decision, in
+//! slices.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,10 +65,11 @@ pub(in crate::engine) struct Loss {
 /// What became of a loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
+    /// It is counted, and its series of deletions is being decided.
     Undecided,
     /// It passed while there was no mass deletion.
     Passed,
-    /// It passed as no part of a mass deletion.
+    /// It passed during a mass deletion, as no part of it.
     Beside,
     /// It is in the hold with this number.
     Held(u32),
@@ -89,12 +93,14 @@ impl Engine {
         survey: &Survey,
     ) -> Result<Vec<Deletion>, Fatal> {
         let mut deletions = Vec::new();
+        // The paths of the directories, since a mass deletion has many files in each.
         let mut directories = BTreeMap::new();
         for id in rows {
             if let Some(known) = survey.deletion(id) {
                 deletions.push(known.clone());
                 continue;
             }
+            // A file that is back, or that the log no longer has, is no deletion.
             let Some(row) = self.row(id)?.filter(|row| row.seen.is_none()) else { continue };
             let Some(file) = row.base.map(|base| base.id) else { continue };
             let Some(record) = self.index.record(file)? else { continue };
@@ -113,7 +119,7 @@ impl Engine {
     /// Reads the next slice of a survey.
     pub(super) fn advance_survey(&self, survey: &mut Survey) -> Result<(), Fatal> {
         let deletions = self.deletions_of(survey.next_rows(self.deletions.slice_rows))?;
-        let kept = self.kept_by_git(&deletions.iter().map(|it| it.row).collect())?;
+        let kept = self.kept_by_git(&deletions.iter().map(|deletion| deletion.row).collect())?;
         for deletion in deletions {
             if let DeletedKind::File(_, content) = deletion.kind
                 && !survey.knows_content(content)
@@ -126,13 +132,14 @@ impl Engine {
         Ok(())
     }
 
-    /// The rows of those deletions whose files git still has.
+    /// The rows of those deletions whose files git still has. A "no" of the survey is believed. Its "yes" may be
+    /// outdated and would let a deletion pass, so it is checked again.
     pub(super) fn kept_by_git_among(
         &self,
         deletions: &[Deletion],
         survey: &Survey,
     ) -> Result<BTreeSet<LocalId>, Fatal> {
-        let rows = deletions.iter().map(|it| it.row);
+        let rows = deletions.iter().map(|deletion| deletion.row);
         self.kept_by_git(&rows.filter(|row| survey.may_be_kept_by_git(*row)).collect())
     }
 
@@ -142,23 +149,26 @@ impl Engine {
         deletions: &[Deletion],
         survey: &Survey,
     ) -> Result<Vec<(FileId, Loss)>, Fatal> {
-        let gone = deletions.iter().filter_map(|it| match it.kind {
+        let gone = deletions.iter().filter_map(|deletion| match deletion.kind {
             DeletedKind::Directory => None,
-            DeletedKind::Symlink => Some(DeletedFile { id: it.file, content: None }),
+            DeletedKind::Symlink => Some(DeletedFile { id: deletion.file, content: None }),
             DeletedKind::File(_, content) => {
-                Some(DeletedFile { id: it.file, content: Some(content) })
+                Some(DeletedFile { id: deletion.file, content: Some(content) })
             }
         });
         let gone: Vec<_> = gone.collect();
         let lost: BTreeSet<_> =
             data_loss::lost(&gone, &self.surviving_copies(&gone, survey)?).into_iter().collect();
-        let counted =
-            |it: &Deletion| (it.file, Loss { deletion: it.clone(), fate: Fate::Undecided });
-        Ok(deletions.iter().filter(|it| lost.contains(&it.file)).map(counted).collect())
+        let counted = |deletion: &Deletion| {
+            (deletion.file, Loss { deletion: deletion.clone(), fate: Fate::Undecided })
+        };
+        Ok(deletions.iter().filter(|deletion| lost.contains(&deletion.file)).map(counted).collect())
     }
 
-    /// The number of remaining files with the contents of these, counted no further than needed. They cannot take the
-    /// place of further files then.
+    /// The number of remaining files with the contents of the deleted ones, counted no further than needed.
+    ///
+    /// Each file excuses only one deletion. So a copy that is counted here is marked as spent, and cannot also count as
+    /// the new file that replaces another deleted one.
     fn surviving_copies(
         &mut self,
         gone: &[DeletedFile],
@@ -195,7 +205,8 @@ impl Engine {
     }
 
     /// Whether a file of the log still has its content, as far as this node knows: it is unchanged here, or not placed
-    /// yet.
+    /// yet. The log alone would not do: it still lists the other files of the same mass deletion, and equal files would
+    /// excuse each other.
     pub(super) fn still_has_content(&self, id: FileId, content: ContentId) -> Result<bool, Fatal> {
         let Some(local) = self.row_of(id)? else { return Ok(true) };
         let Some(row) = self.row(local)? else { return Ok(true) };

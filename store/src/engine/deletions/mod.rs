@@ -1,13 +1,39 @@
-//! The guard against accidents. It holds the changes of this node for a person, for two reasons:
+//! The guard against accidents. It *holds* changes of this node until a person approves them, for two reasons:
 //!
-//! - Many files go, and nothing takes their place (`weigh`, `losses`, `replacements`). To ignore many files is the same
-//!   for the cluster's tree (`rule_holds`).
-//! - Bytes would be lost that no history can keep, whether they are deleted or overwritten (`overwrites`).
+//! - Many files go, and nothing takes their place. The *breaker* counts them over a *window* of ten minutes. To ignore
+//!   many files is the same for the cluster's tree.
+//! - Bytes would be lost that no history can keep, whether they are deleted or overwritten. The *brake* counts those.
 //!
-//! `bystanders` and `services` keep unrelated deletions out of a hold. `holds` decides it, and
-//! `escaped` restores what passed before. `review` ends it if its files are replaced.
+//! Deletions less than 2 s apart are a *series*, and are *weighed* (checked) together. A large hold is prepared, filled
+//! and decided a *slice* of rows in each pass, so that requests are answered meanwhile.
 //!
-//! A large hold is prepared (`survey`), filled and decided (`decisions`) in slices, so that requests are answered meanwhile.
+//! | file | job |
+//! |---|---|
+//! | `vanish.rs` | decides whether a file that left its place was moved or deleted |
+//! | `emptied.rs` | delays the move of a directory until the deletions in it are committed |
+//! | `weigh.rs` | decides whether a series passes or is held |
+//! | `survey.rs` | what was read about a large series ahead of that decision |
+//! | `losses.rs` | which deletions count |
+//! | `exemptions.rs` | what never counts, also in the cuts of a service |
+//! | `git.rs` | finds the deleted files that git still has |
+//! | `git_paths.rs` | reads the links from a work tree to its repository |
+//! | `repositories.rs` | the paths that each repository has, or has just removed |
+//! | `replacements.rs` | lets new files make up for deleted ones |
+//! | `vacancies.rs` | where and since when such a file counts |
+//! | `bystanders.rs` | keeps unrelated deletions out of a hold |
+//! | `services.rs` | keeps unaffected services out of a hold |
+//! | `overwrites.rs` | holds changes whose old versions fit no history |
+//! | `overwrite_count.rs` | the state of that check |
+//! | `rule_holds.rs` | holds a change that would ignore many files |
+//! | `held_deletions.rs` | the state of the check and of the holds |
+//! | `holds.rs` | fills a hold, and carries out its approval or rejection |
+//! | `decisions.rs` | the queue of that work |
+//! | `escaped.rs` | restores the deletions that passed before a rejected hold began |
+//! | `rejections.rs` | the progress of those restores |
+//! | `review.rs` | ends a hold whose files were replaced |
+//! | `reviews.rs` | when that is checked |
+//! | `listing.rs` | lists the holds and their files |
+//! | `summaries.rs` | the counts and sample paths of each hold |
 
 mod bystanders;
 mod decisions;
@@ -50,8 +76,9 @@ use self::weigh::EndedSeries;
 
 /// A file that lost its place to another one may be found elsewhere for this time. Then it counts as deleted.
 pub(super) const MISSING_MS: u64 = 500;
-/// The rows of holds that one pass works on. The simulator has few files, and needs slices too.
+/// The rows of holds that one pass works on.
 const SLICE_ROWS: usize = 512;
+/// The simulator has few files, and would never need a second slice of the ordinary size.
 const SIMULATED_SLICE_ROWS: usize = 8;
 
 /// What the guard knows.
@@ -59,7 +86,9 @@ const SIMULATED_SLICE_ROWS: usize = 8;
 pub(super) struct Deletions {
     pub(super) held: HeldDeletions,
     pub(super) slice_rows: usize,
+    /// The series whose rows are being read for its decision.
     ended_series: Option<EndedSeries>,
+    /// The deletions that are on their way into a hold.
     intake: Option<Intake>,
     pub(super) reviews: Reviews,
     pub(super) decisions: Decisions,
@@ -68,6 +97,7 @@ pub(super) struct Deletions {
     overwrites: Overwrites,
     repositories: Repositories,
     vacancies: Vacancies,
+    /// The recent changes that passed although they made files ignored. They add up.
     ignored_lately: Vec<rule_holds::IgnoredLately>,
 }
 

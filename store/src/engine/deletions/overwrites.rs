@@ -4,6 +4,10 @@
 //! is about to be proposed, and counted when it is applied. A series of deletions is also weighed as a whole before that.
 //! Writes of clients, which include restores, are neither.
 //!
+//! A version is *displaced* when its file is overwritten or deleted. The *brake* counts the versions that this node
+//! has displaced lately, and compares them with the *room* in the histories of the other nodes, from which a restore
+//! would take them. A version that a snapshot *pins* takes none of that room. A *draft* is a proposal in the making.
+//!
 //! Held overwrites share the holds of deletions. Their rows carry [`HoldState::Overwrite`], which survives a restart.
 
 use pickbox_fs::Space;
@@ -58,7 +62,7 @@ impl Engine {
         if let Some(count) = stored {
             self.deletions.overwrites.count = count;
         } else if let Ok(Space { total, total_files, .. }) = Space::of(&self.disk.staging) {
-            // Until the other nodes have answered, their disks are taken to be like this one.
+            // A history gets a tenth of its disk. A file system that reports no total sets no limit.
             let tenth = |total: u64| if total == 0 { u64::MAX } else { total / 10 };
             self.deletions.overwrites.count.room = usable(tenth(total), tenth(total_files), total);
         }
@@ -74,14 +78,16 @@ impl Engine {
         self.set_meta(COUNT_ROW, &bytes.map_err(|_| Fatal::Encode)?)
     }
 
-    /// Whether overwrites can be held. The only node of a cluster has nowhere to take the old versions from.
+    /// Whether overwrites can be held. The only node of a cluster has nowhere to take the old versions from. Before
+    /// `Level::RULES`, some member may still run a version without this check.
     pub(super) fn has_brake(&self) -> bool {
         self.deletions.overwrites.rule != BrakeRule::Off
             && self.index.level() >= Level::RULES
             && self.index.members().members.len() > 1
     }
 
-    /// Asks the other nodes for their room now and then, for those who cannot wait for the answers.
+    /// Asks the other nodes for their room now and then, so that it is known to callers that cannot wait for the
+    /// answers.
     pub(in crate::engine) fn ask_for_room_ahead(&mut self) -> Result<(), Fatal> {
         if self.has_brake() {
             self.ask_for_room(ASK_SELDOM_MS)?;
@@ -89,7 +95,7 @@ impl Engine {
         Ok(())
     }
 
-    /// The terms for weighing a cut.
+    /// The limits and figures by which the cut of a service is checked for a mass change.
     pub(in crate::engine) fn guard_terms(&self) -> GuardTerms {
         let overwrites =
             if self.has_brake() { self.deletions.overwrites.rule } else { BrakeRule::Off };
@@ -102,16 +108,19 @@ impl Engine {
         }
     }
 
-    /// Weighs the change of a queued row. Holds it if it is one overwrite too many.
+    /// Weighs the change of a queued row, and holds it if it is one overwrite too many. Returns what the change costs
+    /// the histories, or why the draft cannot take it.
     pub(in crate::engine) fn weigh_overwrite(
         &mut self,
         id: LocalId,
         row: &Placed,
         draft: &DraftCount,
     ) -> Result<Result<HistoryCost, Blocker>, Fatal> {
-        let open = || self.deletions.held.open(&self.pending).filter(|it| it.lacks_room());
+        let open = || self.deletions.held.open(&self.pending).filter(|hold| hold.lacks_room());
         let is_holding = open().next().is_some();
-        let is_covered = open().any(|it| it.covers(row.parent));
+        let is_covered = open().any(|hold| hold.covers(row.parent));
+        // New large files beside held ones may be their replacements under other names. Sending them would fill the
+        // other disks, and so shrink the histories that have the last good versions.
         if is_covered && self.takes_room(id, row)? {
             self.hold_overwrite(id, row)?;
             return Ok(Err(Blocker::HeldDeletion));
@@ -119,9 +128,11 @@ impl Engine {
         let Some((file, version, content)) = self.displaced_by_row(id, row)? else {
             return Ok(Ok(HistoryCost::Nothing));
         };
+        // The count ends after an hour without overwrites. A pause that a hold enforces must not end it.
         if !is_holding {
             self.deletions.overwrites.count.brake.expire(wall_ms(&self.disk.folder));
         }
+        // A content that the draft displaces already needs no further room.
         if !draft.contents.contains(&content) && !self.knows_room(version, draft)? {
             return Ok(Err(Blocker::HistoryRoom));
         }
@@ -135,6 +146,8 @@ impl Engine {
         }
         match self.cost_of(version, content, room, draft) {
             Some(cost) => Ok(Ok(cost)),
+            // A database or log in use would stop replicating for as long as the hold lasts, so its edits pass. Its
+            // deletion does not.
             None if row.seen.is_some() && self.is_busy_file(id, file)? => {
                 Ok(Ok(HistoryCost::Version(version, content)))
             }
@@ -169,6 +182,8 @@ impl Engine {
         Ok(row.base.is_none() && is_large && row.content().is_some() && self.is_weighed(id, row)?)
     }
 
+    /// Whether the brake applies to the change of a row. An approved change is not held a second time. Ignore files and
+    /// paths with `hold=never` are exempt.
     fn is_weighed(&self, id: LocalId, row: &Placed) -> Result<bool, Fatal> {
         Ok(self.has_brake()
             && self.pending.is_queued(id)
@@ -177,9 +192,10 @@ impl Engine {
             && !self.is_never_held_row(row)?)
     }
 
-    /// As [`Self::knows_room`], for a series of deletions.
+    /// Asks the other nodes for their room if a series of deletions is larger than the room that is taken for granted.
+    /// False while their first answers are awaited.
     pub(super) fn knows_room_for(&mut self, fresh: &[Deletion]) -> Result<bool, Fatal> {
-        let versions = fresh.iter().filter_map(|it| match it.kind {
+        let versions = fresh.iter().filter_map(|deletion| match deletion.kind {
             DeletedKind::File(version, _) => Some(version.bytes()),
             DeletedKind::Directory | DeletedKind::Symlink => None,
         });
@@ -187,8 +203,8 @@ impl Engine {
         if is_mass && self.has_brake() { self.ask_for_room(ASK_MS) } else { Ok(true) }
     }
 
-    /// If the histories have no room for the files of the `fresh` deletions: an id above those of all files that belong
-    /// to the mass deletion. `newest` is above all ids.
+    /// Checks whether the `fresh` (undecided) deletions must be held for their size. If so, returns an id above those
+    /// of all files that belong to the mass deletion. `newest` is above all ids.
     pub(super) fn exceeding_room(
         &mut self,
         fresh: &[Deletion],
@@ -198,10 +214,11 @@ impl Engine {
             return Ok(None);
         }
         let open = || self.deletions.held.open(&self.pending);
-        let held_newest = open().find_map(|it| match it.kind {
+        let held_newest = open().find_map(|hold| match hold.kind {
             HoldKind::LargeDeletions(newest) => Some(newest),
             _ => None,
         });
+        // A pause that a hold enforces must not end the count.
         if !open().any(HoldFacts::lacks_room) {
             self.deletions.overwrites.count.brake.expire(wall_ms(&self.disk.folder));
         }
@@ -213,7 +230,8 @@ impl Engine {
         let goes_on = |(_, at_ms, loss): (_, u64, &Loss)| {
             at_ms >= held.series.began_ms() && matches!(loss.fate, Fate::Held(_))
         };
-        Ok(held_newest.filter(|_| held.breaker.losses().any(goes_on)))
+        let Some(held_newest) = held_newest else { return Ok(None) };
+        Ok(held.breaker.losses().any(goes_on).then_some(held_newest))
     }
 
     /// Whether the histories have room for the files of these deletions, or need none.
@@ -229,6 +247,7 @@ impl Engine {
         for deletion in deletions {
             let DeletedKind::File(version, content) = deletion.kind else { continue };
             match self.cost_of(version, content, room, &draft) {
+                // The bytes stay in the folder, so they need no room.
                 _ if self.has_other_holder(deletion.file, content)? => {}
                 Some(cost) => self.count_drafted(cost, &mut draft),
                 None => return Ok(false),
@@ -280,6 +299,7 @@ impl Engine {
         let Some((version, content)) = record.as_ref().and_then(version_of) else {
             return Ok(None);
         };
+        // A rename or `chmod` displaces no bytes. A restore is the way out of an accident, and must not be held.
         if let Some(new) = row.content()
             && (new == content || self.was_version_of(new, base.id, row)?)
         {
@@ -291,7 +311,8 @@ impl Engine {
         Ok(Some((base.id, version, content)))
     }
 
-    /// Whether a file had this content before: writing it is a restore.
+    /// Whether a file had this content before: writing it is a restore. An earlier file of the same name counts, since
+    /// saving by rename gives a file a new id. An empty content does not, since that is a truncation.
     fn was_version_of(
         &self,
         content: ContentId,
@@ -333,13 +354,16 @@ impl Engine {
     }
 
     /// Asks the other nodes for their room when it begins to matter. False while their first answers are awaited.
+    ///
+    /// Ordinary edits fit into `ROOM_MIN` and never wait. Many overwrites need recent figures; for a single large one,
+    /// older figures do.
     fn knows_room(&mut self, version: DisplacedVersion, draft: &DraftCount) -> Result<bool, Fatal> {
         let state = &self.deletions.overwrites;
         let brake = draft.brake.as_ref().unwrap_or(&state.count.brake);
         let pinned = state.pinned_bytes.saturating_add(draft.pinned_bytes);
         let is_mass = brake.weigh(state.rule, ROOM_MIN, version) == Verdict::Hold
-            || is_in_snapshot(&self.index, version)
-                && pinned.saturating_add(version.bytes()) > ROOM_MIN.bytes;
+            || (is_in_snapshot(&self.index, version)
+                && pinned.saturating_add(version.bytes()) > ROOM_MIN.bytes);
         if !is_mass && version.bytes() <= ROOM_MIN.bytes {
             return Ok(true);
         }
@@ -350,14 +374,17 @@ impl Engine {
     /// awaited: the first of a run, and for many files the first after a pause, in which the disks may have filled.
     fn ask_for_room(&mut self, every_ms: u64) -> Result<bool, Fatal> {
         let now_ms = self.clock.now_ms;
+        // For a mass of overwrites, a question from before a pause counts as never asked, so the wait begins anew.
+        let is_for_few = every_ms > ASK_MS;
         let asked_ms = self.deletions.overwrites.asked_ms;
         let asked_ms =
-            asked_ms.filter(|(_, last_ms)| every_ms > ASK_MS || now_ms < last_ms + ASK_SELDOM_MS);
+            asked_ms.filter(|(_, last_ms)| is_for_few || now_ms < last_ms + ASK_SELDOM_MS);
         let first_ms = asked_ms.map_or(now_ms, |(first_ms, _)| first_ms);
         let peers = self.peers();
         if asked_ms.is_none_or(|(_, last_ms)| now_ms >= last_ms + every_ms) {
             let state = &mut self.deletions.overwrites;
             state.asked_ms = Some((first_ms, now_ms));
+            // The next answers will include what was pinned so far. Until then it is taken off the old figure.
             state.count.pinnable_bytes =
                 state.count.pinnable_bytes.saturating_sub(state.pinned_bytes);
             state.pinned_bytes = 0;
@@ -370,6 +397,7 @@ impl Engine {
         self.take_room_of(&peers);
         let statuses = &self.cluster.peer_statuses;
         let is_awaited = |peer: &NodeId| statuses.is_awaited(*peer, first_ms);
+        // A node that is offline must not stop the edits. After the wait, the last known room counts.
         Ok(now_ms >= first_ms + ANSWER_MS || !peers.iter().any(is_awaited))
     }
 
@@ -380,7 +408,7 @@ impl Engine {
         let reports = peers.iter().filter_map(|peer| {
             let status = statuses.last_heard(*peer)?;
             let history = status.history.as_ref()?;
-            let total = status.disk.map_or(0, |it| it.total_bytes);
+            let total = status.disk.map_or(0, |disk| disk.total_bytes);
             Some((usable(history.room_bytes, history.room_objects, total), history.pinnable_bytes))
         });
         let reports: Vec<_> = reports.collect();
@@ -391,6 +419,7 @@ impl Engine {
         }
     }
 
+    /// Takes a row out of the outbox into the open hold. The row stores that, so the hold survives a restart.
     fn hold_overwrite(&mut self, id: LocalId, row: &Placed) -> Result<(), Fatal> {
         let note = self.open_hold()?;
         self.deletions.held.note_hold(note, row.parent);
@@ -404,7 +433,7 @@ impl Engine {
         self.set_row(id, Some(&Placed { hold: Some(HoldState::Overwrite(note)), ..row.clone() }))
     }
 
-    /// Lets the other nodes drop a held content, and later changes go on without it.
+    /// Ends the transfer of a held content, so that the other nodes drop it and later changes do not wait behind it.
     fn end_held_offer(&mut self, id: LocalId) {
         self.cancel_offer(id);
         self.contents.changing.forget(id);
@@ -412,35 +441,44 @@ impl Engine {
         self.outbound.data.remove(id);
     }
 
-    /// Keeps a row in its hold while it would still displace the cluster's version, and returns whether it does.
+    /// Keeps a row in its hold while it would still displace the cluster's version, and returns whether it does. This
+    /// is called whenever the row is compared with the log, which also fills the holds again after a restart.
     pub(in crate::engine) fn stays_held(
         &mut self,
         id: LocalId,
         row: &mut Placed,
         decision: &Decision,
     ) -> Result<bool, Fatal> {
-        let (
-            Some(
-                hold @ (HoldState::Overwrite(_)
-                | HoldState::OverwriteApproved
-                | HoldState::Rules(..)),
-            ),
-            true,
-        ) = (row.hold, self.is_live())
+        // Held deletions are handled by `vanished_for_good`.
+        let Some(
+            hold @ (HoldState::Overwrite(_) | HoldState::OverwriteApproved | HoldState::Rules(..)),
+        ) = row.hold
         else {
             return Ok(false);
         };
+        // Until the log is applied, `decision` rests on an outdated tree, and must not end a hold.
+        if !self.is_live() {
+            return Ok(false);
+        }
         let displaces = match (decision, &row.base) {
+            // A new file is in a hold because it takes the histories' room, or is a new ignore file.
             (Decision::Delete, _) | (Decision::Create, None) => true,
+            // A directory is held only for a rename.
             (Decision::Propose(parts), _) if row.is_seen_directory() => parts.place == Part::Change,
+            // The file leaves the hold if it has its old content again, or has become a busy file. So it does if
+            // another host has edited it: the held version then becomes a conflict copy, and displaces nothing.
             (Decision::Propose(parts), Some(base)) => {
                 parts.content == Part::Change
                     && !self.is_sent_from_copy(id)
-                    && self.index.record(base.id)?.is_some_and(|it| it.version == base.version)
+                    && self
+                        .index
+                        .record(base.id)?
+                        .is_some_and(|record| record.version == base.version)
             }
             _ => false,
         };
         match hold {
+            // The hold was for one content or path. Any other has to be counted anew.
             HoldState::Rules(note, content)
                 if displaces && self.held_state(id, row)? == Some(content) =>
             {
@@ -456,7 +494,9 @@ impl Engine {
                 self.end_held_offer(id);
                 return Ok(true);
             }
+            // The approval stays in the row until the change is committed, or the row would be held again.
             HoldState::OverwriteApproved if displaces => {}
+            // Nothing is left to hold, and an approval must not cover a later overwrite.
             _ => {
                 row.hold = None;
                 self.set_row(id, Some(row))?;
@@ -473,7 +513,9 @@ impl Engine {
         touched: &[Touched],
     ) -> Result<(), Fatal> {
         let count = self.deletions.overwrites.count.brake.worst().map_or(0, |(_, count)| count);
-        if !self.has_brake() || origin != self.me && count <= 1 {
+        // The entry of another node matters only if it restores what this one displaced. Finding that out takes a
+        // lookup for each file, which is saved while at most one file is counted.
+        if !self.has_brake() || (origin != self.me && count <= 1) {
             return Ok(());
         }
         let mut counted = Vec::new();
@@ -483,6 +525,7 @@ impl Engine {
                 continue;
             }
             let is_restore = count > 1 && self.count_restore(touch)?;
+            // Only this node's own edits count. The writes of clients are other operations.
             let op = change.ops.get(touch.op).filter(|_| origin == self.me && !is_restore);
             let displaced = match op {
                 Some(Op::Replace { .. } | Op::Delete { .. }) => self.displaced_by_entry(touch)?,
@@ -490,9 +533,11 @@ impl Engine {
             };
             counted.extend(displaced);
         }
+        // A history stores equal contents once.
         counted.sort_unstable_by_key(|(_, content, _)| *content);
         counted.dedup_by_key(|(_, content, _)| *content);
         for (version, content, last) in counted {
+            // A content that a current file has is not at risk.
             if !self.index.holders_of_content(content, 1)?.is_empty() {
                 continue;
             }
@@ -507,7 +552,8 @@ impl Engine {
         Ok(())
     }
 
-    /// The version that this node overwrote in the last entry, with the entry before, unless a person approved that.
+    /// The version that this node displaced in the last entry, and the last entry at which it was current. `None` if it
+    /// does not count: a person approved the change, or the path has `hold=never`.
     fn displaced_by_entry(
         &mut self,
         touch: &Touched,
@@ -515,7 +561,8 @@ impl Engine {
         let Some(before) = &touch.before else { return Ok(None) };
         let row = self.row_of(touch.id)?.map_or(Ok(None), |id| self.row(id))?;
         if row.as_ref().is_some_and(is_approved) {
-            // After a kill this entry would be applied again, and its rows would not say that any more.
+            // After a kill this entry would be applied again, when its row no longer shows the approval, and be
+            // counted. A checkpoint ends that risk.
             self.checkpoint_within(STORE_MS);
             return Ok(None);
         }
@@ -532,8 +579,10 @@ impl Engine {
             return Ok(false);
         };
         let old = self.index.newest_history(&HistoryFilter::Content(content), 1)?.pop();
+        // Only what this node displaced was counted.
         let Some(old) = old.filter(|old| old.displaced_by == self.me) else { return Ok(false) };
         let Body::File { size, .. } = old.body else { return Ok(false) };
+        // The same bytes in an unrelated file do not bring this file back.
         if old.file != touch.id && Some(&old.path) != touch.path.as_ref() {
             return Ok(false);
         }
@@ -551,10 +600,12 @@ impl Engine {
             Verdict::Hold => state.count.brake.renew(wall_ms(&self.disk.folder)),
         }
         state.busy.clear();
+        // The decision is not in the log, so only a checkpoint keeps its effect on the count.
         self.checkpoint_within(0);
     }
 
-    /// Has the cluster's version placed over a held one, which goes to the history of this node.
+    /// Asks for the cluster's version to be placed over a held one. The rejected content goes to the history of this
+    /// node, and the logged hash is the way to find it there.
     pub(super) fn reject_overwrite(&mut self, id: LocalId, row: Placed) -> Result<(), Fatal> {
         // A new file is removed like a file that the log has deleted.
         let file = row.base.as_ref().map_or_else(|| deleted_id(id), |base| base.id);

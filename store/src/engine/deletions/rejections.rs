@@ -1,4 +1,8 @@
-//! The files that [escaped](super::escaped) holds, and the rejections that are restoring them.
+//! The files that *escaped* holds, and the rejections that are restoring them.
+//!
+//! The first deletions of an accident are committed before their hold begins: they escape it. When a person rejects the
+//! hold, [`super::escaped`] restores these files from the history, one transaction at a time. This file keeps the
+//! progress of that, and the answer that the person waits for.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -9,7 +13,7 @@ use pickbox_types::name::RelPath;
 use pickbox_types::requests::{Answer, Request};
 use serde::{Deserialize, Serialize};
 
-/// Files in one restore. So many may have any size.
+/// Files in one restore. A transaction of so few files has no limit on their sizes.
 const RESTORED_TOGETHER: usize = 32;
 /// The answer waits so long for the restores. A client or another node gives up after ten seconds.
 pub(in crate::engine) const RESTORES_AWAITED_MS: u64 = 5_000;
@@ -40,8 +44,9 @@ pub(super) type RestoreOutcome = Result<usize, String>;
 struct OpenRejection {
     /// Who waits, and the answer so far; `None` once it was given.
     waiting: Option<(Decider, Answer)>,
+    /// When the answer is given even if restores are left.
     answer_ms: u64,
-    /// In order, so that a directory comes before its entries.
+    /// The paths to restore, sorted so that a directory comes before its entries.
     escaped: Vec<RelPath>,
     /// So many of them are done.
     done: usize,
@@ -95,10 +100,12 @@ impl OpenRejections {
     pub(super) fn resume(&mut self, EscapedFiles { held, rejected }: EscapedFiles) {
         self.held = held;
         if !rejected.is_empty() {
+            // Nobody waits for an answer any more. The rejections of this run are numbered from 1, so these go first.
             self.open.insert(0, OpenRejection::new(None, rejected, 0));
         }
     }
 
+    /// What the next run needs: the escaped files of the open holds, and the rejected ones that are not back yet.
     pub(super) fn stored(&self) -> EscapedFiles {
         let rejected = self.open.values().flat_map(|open| open.escaped.iter().skip(open.done));
         EscapedFiles { held: self.held.clone(), rejected: rejected.cloned().collect() }
@@ -116,7 +123,7 @@ impl OpenRejections {
         holds.iter().filter_map(|hold| self.held.remove(hold)).flatten().collect()
     }
 
-    /// Forgets the files of all other holds.
+    /// Forgets the escaped files of all holds that are not `open`.
     pub(super) fn keep_holds(&mut self, open: &BTreeSet<u32>) {
         self.held.retain(|hold, _| open.contains(hold));
     }
@@ -128,7 +135,7 @@ impl OpenRejections {
         })
     }
 
-    /// The path of such a file; `None` once its restore has ended.
+    /// The path of a file that is being restored; `None` once its restore has ended.
     pub(in crate::engine) fn path(&self, id: RestoreId) -> Option<&RelPath> {
         self.open.get(&id.rejection).filter(|open| id.file >= open.done)?.escaped.get(id.file)
     }
@@ -156,6 +163,7 @@ impl OpenRejections {
         }
     }
 
+    /// Begins the restores of a rejection. `answer` goes to the decider when they have ended or take too long.
     pub(super) fn push(
         &mut self,
         decider: Decider,
@@ -194,8 +202,13 @@ impl OpenRejections {
         let Some(open) = self.current() else { return };
         let files = open.next();
         match outcome {
-            Ok(count) => (open.done, open.restored) = (files.end, open.restored + count),
+            Ok(count) => {
+                open.done = files.end;
+                open.restored += count;
+            }
+            // A restore is all or nothing, so one bad file fails the others too. They are all tried again, one by one.
             Err(_) if open.done >= open.singly_until => open.singly_until = files.end,
+            // It failed alone too. It is given up, so that the files after it get their turn.
             Err(why) => {
                 let path = open.escaped.get(open.done).cloned().unwrap_or_default();
                 log::warn!("event=first_deletion_not_restored path=\"{path}\" outcome={why}");

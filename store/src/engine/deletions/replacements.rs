@@ -1,4 +1,8 @@
-//! Counts files net: a new file in the [place](super::vacancies) of a deleted one makes up for it.
+//! Lets new files make up for deleted ones, so that an upgrade is not held as a mass deletion.
+//!
+//! A *loss* is a deleted file that the *breaker* counts towards a hold. Its *place*, or [vacancy](super::vacancies), is
+//! its directory, or the whole tree if that directory was deleted too. A file that arrives in the place later makes up
+//! for one loss, whatever its name, and is then *spent*.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +22,7 @@ use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
 
 impl Engine {
+    /// The present time, and the first entry that can contain what happens now.
     fn moment(&self) -> Moment {
         Moment { index: self.index.position().index.next(), at_ms: self.clock.now_ms }
     }
@@ -26,12 +31,14 @@ impl Engine {
     pub(in crate::engine) fn note_arrival(&mut self) {
         let now = self.moment();
         self.deletions.vacancies.arrived(now);
+        // The new file may replace held ones, so the holds are due for another check.
         if self.pending.held_count() > 0 {
             self.deletions.reviews.owe(now.at_ms);
         }
     }
 
-    /// Notes that the file or directory of a row has left this disk.
+    /// Notes that the file or directory of a row has left this disk. Only a directory is recorded, because its deletion
+    /// widens the place of the files in it.
     pub(in crate::engine) fn note_vacancy(&mut self, row: &Placed) -> Result<(), Fatal> {
         if let Some(base) = row.base.as_ref().filter(|base| base.view.body == Body::Directory)
             && let Some(path) = self.index.path_of(base.id)?
@@ -42,7 +49,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Notes the directories that an entry renamed.
+    /// Notes the directories that an entry renamed. Installers rename the old version aside before they delete it, and
+    /// put the new files at the former path.
     pub(in crate::engine) fn note_renames(&mut self, touched: &[Touched]) {
         let now = Moment { index: self.index.position().index, ..self.moment() };
         for touch in touched {
@@ -60,7 +68,8 @@ impl Engine {
 
     /// Stops counting the losses that are back, or whose place another file has taken. Returns the latter.
     ///
-    /// While a series goes on, the files that were there before it may be the next to go, so they replace nothing.
+    /// An overdue series of deletions still goes on. The files that were there before it may be the next to go, so they
+    /// replace nothing.
     pub(super) fn take_replaced(&mut self, end: SeriesEnd) -> Result<Vec<Loss>, Fatal> {
         let from_ms =
             if end == SeriesEnd::Overdue { self.deletions.held.series.began_ms() } else { 0 };
@@ -107,8 +116,11 @@ impl Engine {
         if still_waits {
             return Ok(false);
         }
-        Ok(self.file_of(row)? == Some(file) && self.seen_stat(row)?.is_some()
-            || self.row_of(file)? != Some(row) && self.index.record(file)?.is_some())
+        if self.file_of(row)? == Some(file) && self.seen_stat(row)?.is_some() {
+            return Ok(true);
+        }
+        // The log has the file, but not at the row that was deleted: it has another row, or will be placed anew.
+        Ok(self.row_of(file)? != Some(row) && self.index.record(file)?.is_some())
     }
 
     /// The hold of a row, if that shows without a lookup that the row's file is deleted.
@@ -116,7 +128,9 @@ impl Engine {
         self.pending.hold_of(row).filter(|number| self.deletions.held.has_only_deletions(*number))
     }
 
-    /// Whether the bytes of a deleted file are kept, or else held. Small ones are in the packs of every node.
+    /// Whether a deleted file can still be restored if a new one makes up for it. With the brake on overwrites, its
+    /// bytes either fit the histories or are held. Without it, only small files are safe: every node copies them from
+    /// the log.
     fn stays_in_history(&self, deletion: &Deletion) -> bool {
         self.has_brake()
             || !matches!(deletion.kind, DeletedKind::File(version, _) if version.size > INLINE_BYTES_MAX)
@@ -125,13 +139,16 @@ impl Engine {
     /// The files that came to a place at entry `first` or later, and have not made up for a deletion yet.
     fn arrivals_in(&self, vacancy: &Vacancy, first: Index) -> Result<Vec<(Index, LocalId)>, Fatal> {
         let mut top = self.standing_directory(&vacancy.directory)?;
+        // The directory was renamed aside and then deleted, so its successor is at the former path.
         if let (None, Some(former)) = (top, self.deletions.vacancies.former_path(vacancy)) {
             top = self.standing_directory(former)?;
         }
         let Some(top) = top else { return Ok(Vec::new()) };
-        let came = match self.row(top)?.filter(|_| vacancy.is_whole) {
-            Some(row) => self.arrival_of(&row)?,
-            None => Index::ZERO,
+        // Files that were moved in with their directory have arrived when it did. That applies to the top directory
+        // only if it stands in for a deleted one.
+        let came = match self.row(top)? {
+            Some(row) if vacancy.is_whole => self.arrival_of(&row)?,
+            _ => Index::ZERO,
         };
         let mut found = Vec::new();
         let mut stack = vec![(top, came)];
@@ -139,6 +156,7 @@ impl Engine {
             let mut after = None;
             while let Some(page) = self.next_children(directory, &mut after)? {
                 for (_, id) in page {
+                    // These rows are deleted, which shows without reading them.
                     if self.pending.is_weighing(id) || self.hold_of_deletion(id).is_some() {
                         continue;
                     }
@@ -146,7 +164,9 @@ impl Engine {
                     let Some(kind) = row.seen.as_ref().map(|seen| seen.stat.kind) else { continue };
                     let came = self.arrival_of(&row)?.max(above);
                     if kind == Kind::Directory {
-                        stack.extend(vacancy.is_whole.then_some((id, came)));
+                        if vacancy.is_whole {
+                            stack.push((id, came));
+                        }
                     } else if came >= first && !self.deletions.vacancies.is_spent(id) {
                         found.push((came, id));
                     }
@@ -156,6 +176,7 @@ impl Engine {
         Ok(found)
     }
 
+    /// The row of the directory at a path, if the rows show it on the disk.
     pub(super) fn standing_directory(&self, path: &RelPath) -> Result<Option<LocalId>, Fatal> {
         let Some(id) = self.resolve_local(path)? else { return Ok(None) };
         Ok(self.is_standing(id)?.then_some(id))

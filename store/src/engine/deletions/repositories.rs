@@ -1,5 +1,8 @@
 //! The git repositories in the folder, and the files that git has in their work trees.
 //!
+//! A checkout deletes many files and loses none, so it must not be held as a mass deletion. git removes such a file
+//! together with its path in git's index. So the paths of each index are compared with those of the one before.
+//!
 //! Only hashes of paths are kept, in memory, because an index that is replaced is gone. If an index changed while the
 //! daemon was down, nothing is known of the former one.
 
@@ -9,7 +12,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use pickbox_types::breaker::WINDOW_MS;
 use pickbox_types::name::{Name, RelPath};
 
-/// Paths of all repositories that are kept. A repository that would exceed this is not known.
+/// Paths of all repositories that are kept. A repository that would exceed this is not known. Its deletions then count
+/// like any others, which is the safe side.
 const NAMES_MAX: usize = 1024 * 1024;
 
 /// Work trees with a file `.git` that are kept. Further ones are not known.
@@ -39,6 +43,8 @@ impl Repository {
         let former = std::mem::replace(&mut self.named, named);
         self.given_up.extend(former.into_iter().map(|path| (path, now_ms)));
         let named = &self.named;
+        // A path that is in the index again is no longer git's deletion. An old removal must not excuse a deletion that
+        // somebody makes much later.
         self.given_up.retain(|path, at_ms| {
             !named.contains(path) && at_ms.saturating_add(WINDOW_MS) >= now_ms
         });
@@ -50,7 +56,8 @@ impl Repository {
 }
 
 impl Repositories {
-    /// The repository in whose work tree a path is, and the hash of the path in that work tree.
+    /// The innermost repository in whose work tree a path is, and the hash of the path in that work tree. The files of
+    /// a submodule are in its own index.
     fn of<'r>(&'r self, path: &RelPath) -> Option<(&'r RelPath, &'r Repository, u64)> {
         let mut top = path.clone();
         while let Some((parent, _)) = top.split() {
@@ -77,7 +84,9 @@ impl Repositories {
     /// Notes the name of the directory that the file `.git` of a work tree leads to, or that it has no such file.
     pub(super) fn set_link(&mut self, top: &RelPath, name: Option<Name>) {
         self.links.remove(top);
-        if let Some(name) = name.filter(|_| self.links.len() < LINKS_MAX) {
+        if let Some(name) = name
+            && self.links.len() < LINKS_MAX
+        {
             self.links.insert(top.clone(), name);
         }
     }

@@ -1,4 +1,8 @@
 //! Ends a young hold of deletions by itself, when git still has its files or new files have replaced most of them.
+//!
+//! An installer may delete first and write much later, after the deletions were held. A *review* counts the losses of
+//! the holds of the last ten minutes again. It reads their rows in a *survey*, a slice in each pass. `reviews.rs` says
+//! when one is due. The *breaker* is the count of recent losses that decides on holds.
 
 use std::collections::BTreeSet;
 
@@ -11,11 +15,12 @@ use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 
 impl Engine {
-    /// The watcher has reported all that a flush of a zone waits for. Returns the review after which the holds are up to
-    /// date.
+    /// Hurries the review for a flush, once the watcher has reported all that the flush waits for. Returns the review
+    /// that the flush must await, or it might name a hold that is about to end.
     pub(in crate::engine) fn guard_flushed(&mut self, zone: Zone) -> Result<ReviewNumber, Fatal> {
         if !zone.is_service() {
-            // Later files are another batch.
+            // Files that arrive together do not replace each other, and a flush ends such a batch. The flush of a
+            // service's directory says nothing about the rest of the folder.
             self.deletions.vacancies.flushed();
         }
         let awaited = self.deletions.reviews.hurry();
@@ -45,47 +50,57 @@ impl Engine {
         Ok(())
     }
 
-    /// Only for a flush does a review begin while further deletions come or wait.
+    /// Whether a review begins now. While further deletions come or wait, the count is incomplete, so only a flush
+    /// begins one then.
     fn is_review_due(&self) -> bool {
         let now_ms = self.clock.now_ms;
         let due_ms = self.deletions.reviews.due_ms(self.deletions.vacancies.arrived_ms());
         let is_calm = self.deletions.held.is_reported(now_ms) && self.pending.weighing_count() == 0;
-        self.deletions.reviews.is_busy() || is_calm && due_ms.is_some_and(|it| it <= now_ms)
+        self.deletions.reviews.is_busy()
+            || (is_calm && due_ms.is_some_and(|due_ms| due_ms <= now_ms))
     }
 
     fn begin_review(&mut self) -> Result<Survey, Fatal> {
         let now_ms = self.clock.now_ms;
         self.deletions.reviews.begin(self.pending.held_count(), now_ms);
         self.deletions.held.drop_decided(&self.pending);
+        // After a restart the breaker is empty, and must first count the holds of the last run.
         self.recall_holds()?;
         let young = self.deletions.held.releasable(now_ms);
         let rows = young.into_iter().flat_map(|number| self.pending.held_in(number));
         Ok(Survey::of(rows, self.deletions.slice_rows))
     }
 
+    /// Takes the files that are no losses any more out of the count, and ends the holds that have no reason left.
     fn end_review(&mut self, survey: &Survey) -> Result<(), Fatal> {
         let young = self.deletions.held.releasable(self.clock.now_ms);
         if young.is_empty() {
             return Ok(());
         }
         for number in &young {
-            // They may have copies by now.
+            // Since the hold began, git may have written its index, or copies of the files may have arrived.
             let held = self.surveyed_deletions(self.pending.held_in(*number), survey)?;
             let kept = self.kept_by_git_among(&held, survey)?;
             let losses = self.losses_among(&held, survey)?;
             let lost: BTreeSet<_> = losses.into_iter().map(|(file, _)| file).collect();
-            for it in held.iter().filter(|it| kept.contains(&it.row) || !lost.contains(&it.file)) {
-                if self.deletions.held.breaker.remove(it.file).is_some() {
+            for deletion in held
+                .iter()
+                .filter(|deletion| kept.contains(&deletion.row) || !lost.contains(&deletion.file))
+            {
+                if self.deletions.held.breaker.remove(deletion.file).is_some() {
                     self.deletions.held.note_replaced(*number);
                 }
             }
         }
         self.take_replaced(SeriesEnd::Complete)?;
         let rule = self.deletions.held.rule;
+        // The remaining losses are still too many.
         if self.deletions.held.breaker.mass(rule).is_some() {
             return Ok(());
         }
         for number in young {
+            // Being under the limit is not enough: one new file must not end a hold that was made for one file too
+            // many.
             if self.deletions.held.is_mostly_replaced(number) {
                 self.release(self.pending.held_in(number).collect())?;
                 log::warn!("event=hold_ended hold={} why=replaced", self.hold_name(number));

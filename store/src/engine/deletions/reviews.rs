@@ -1,5 +1,7 @@
 //! When the young holds are reviewed, and how far a review is.
 //!
+//! A *hold* is deletions that await a person's approval; it is young for ten minutes.
+//!
 //! A review ends a hold whose files have copies or successors by now. It is owed after a file has arrived. A flush does
 //! not answer before the review that was owed at its time has ended, or it would name a hold that is about to end.
 
@@ -7,7 +9,8 @@ use pickbox_types::series::{PAUSE_MS, WAIT_MS_MAX};
 
 use crate::engine::deletions::survey::Survey;
 
-/// A review of the holds is followed by a rest of one millisecond for so many held rows.
+/// A review of the holds is followed by a rest of one millisecond for so many held rows. So a stream of new files
+/// cannot keep the engine busy with reviews of a large hold.
 const REVIEWED_PER_MS: usize = 10;
 
 /// Reviews are numbered from 1, as they begin.
@@ -23,6 +26,7 @@ pub(in crate::engine) struct Reviews {
     /// When the rest after the last review ends.
     rested_ms: u64,
     last_begun: ReviewNumber,
+    /// What the running review has read so far. It reads a slice of the held rows in each pass.
     running: Option<Survey>,
 }
 
@@ -32,7 +36,8 @@ impl Reviews {
         self.owed_since_ms.get_or_insert(now_ms);
     }
 
-    /// Lets the review that is owed begin as soon as it can. Returns the review that a flush has to wait for.
+    /// Lets the review that is owed begin as soon as it can. Returns the review that a flush has to wait for: the next
+    /// one if one is owed, since a running review may have missed the last files, and otherwise the last one begun.
     pub(super) fn hurry(&mut self) -> ReviewNumber {
         self.is_awaited = self.owed_since_ms.is_some();
         ReviewNumber(self.last_begun.0 + u64::from(self.is_awaited))
@@ -40,8 +45,10 @@ impl Reviews {
 
     /// Whether a flush that was given this number still has to wait.
     pub(in crate::engine) fn delays(&self, awaited: ReviewNumber) -> bool {
-        self.is_awaited && awaited > self.last_begun
-            || self.running.is_some() && awaited >= self.last_begun
+        // Reviews that are owed later do not count, or steady arrivals would delay the flush for ever.
+        let has_yet_to_begin = self.is_awaited && awaited > self.last_begun;
+        let is_running = self.running.is_some() && awaited >= self.last_begun;
+        has_yet_to_begin || is_running
     }
 
     /// Whether a review has work to do at once.
@@ -49,7 +56,8 @@ impl Reviews {
         self.is_awaited || self.running.is_some()
     }
 
-    /// When the next review begins by itself: like a series of deletions, after the last file has arrived.
+    /// When the next review begins by itself. It waits for a pause in the arrival of files, so that it sees a whole
+    /// installation, but for `WAIT_MS_MAX` at most. It never begins during the rest.
     pub(super) fn due_ms(&self, arrived_ms: Option<u64>) -> Option<u64> {
         let since_ms = self.owed_since_ms?;
         let quiet_ms = arrived_ms.unwrap_or(since_ms) + PAUSE_MS;
@@ -73,7 +81,8 @@ impl Reviews {
         self.running = Some(survey);
     }
 
-    /// No hold may end for now. The review is owed again, and no flush waits for it.
+    /// Gives up the running review, because no hold may end for now: the node is halted, or is carrying out a decision.
+    /// Its findings would grow old, so it is owed again. No flush waits for it, since a halt can last.
     pub(super) fn put_off(&mut self, now_ms: u64) {
         self.is_awaited = false;
         if self.running.take().is_some() {

@@ -18,19 +18,23 @@ use crate::engine::outbound::wall_clock::wall_ms;
 use crate::engine::state::Engine;
 use crate::placed::{HoldState, LocalId, Placed};
 
-/// Such a change that passed. Those within the breaker's window count together.
+/// A change that made files ignored, and passed. Those of the last ten minutes count together, so that many small
+/// changes cannot do what a large one may not.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct IgnoredLately {
     row: LocalId,
+    /// Tells this change from another one of the same row.
     content: ContentId,
-    /// The files that it ignores, and all files that the tree had.
+    /// The files that it ignores.
     count: u64,
+    /// All files that the tree had before it.
     files: u64,
     at_ms: u64,
 }
 
 impl Engine {
-    /// What a hold of this row is about: the content of a file, or the new path of a directory.
+    /// What a hold of this row is about: the content of a file, or the new path of a directory. A hold applies only
+    /// while that stays the same. `None` for a file that is unread, or a directory that was not renamed.
     pub(super) fn held_state(&self, id: LocalId, row: &Placed) -> Result<Option<ContentId>, Fatal> {
         if !row.is_seen_directory() {
             return Ok(row.content());
@@ -40,7 +44,7 @@ impl Engine {
         Ok(self.path_of_row(id)?.filter(|_| is_renamed).map(|path| ContentId::of(path.as_bytes())))
     }
 
-    /// Holds a queued row if it is such a change, and returns whether it is.
+    /// Holds a queued row if its change would make too many replicated files ignored, and returns whether it does.
     pub(in crate::engine) fn holds_rules(
         &mut self,
         id: LocalId,
@@ -48,12 +52,14 @@ impl Engine {
     ) -> Result<bool, Fatal> {
         let rule = self.deletions.held.rule;
         let files = self.folder_size().files;
-        let may_hold = (is_ignore_file(&row.name)
-            || row.is_seen_directory() && !self.sightings.ignoring.is_empty())
-            && row.hold.is_none()
-            && self.pending.is_queued(id)
-            && self.index.level() >= Level::UNTRACK
-            && rule.is_exceeded(files, files);
+        // Without any ignore rules, the rename of a directory ignores nothing.
+        let can_ignore = is_ignore_file(&row.name)
+            || (row.is_seen_directory() && !self.sightings.ignoring.is_empty());
+        // A queued row that has a hold state was approved, and is not held again.
+        let is_undecided = can_ignore && row.hold.is_none() && self.pending.is_queued(id);
+        // Below this level, ignored files stay in the tree. In a small folder, even all files are under the limit.
+        let may_hold =
+            is_undecided && self.index.level() >= Level::UNTRACK && rule.is_exceeded(files, files);
         if !may_hold {
             return Ok(false);
         }
@@ -64,18 +70,20 @@ impl Engine {
         let count = u64::try_from(self.ignored_by_change(id)?.len()).unwrap_or(u64::MAX);
         let now_ms = self.clock.now_ms;
         let lately = &mut self.deletions.ignored_lately;
-        lately.retain(|it| now_ms < it.at_ms + WINDOW_MS && (it.row, it.content) != (id, content));
-        let sum = lately.iter().map(|it| it.count).fold(count, u64::saturating_add);
-        if count == 0 || !rule.is_exceeded(sum, lately.first().map_or(files, |it| it.files)) {
-            lately.extend((count > 0).then_some(IgnoredLately {
-                row: id,
-                content,
-                count,
-                files,
-                at_ms: now_ms,
-            }));
+        // A queued row comes here again with each attempt at a proposal, and must not count twice.
+        lately.retain(|change| {
+            now_ms < change.at_ms + WINDOW_MS && (change.row, change.content) != (id, content)
+        });
+        let sum = lately.iter().map(|change| change.count).fold(count, u64::saturating_add);
+        // The share is that of the tree before the first of these changes. One that ignores nothing always passes.
+        let files_before = lately.first().map_or(files, |change| change.files);
+        if count == 0 || !rule.is_exceeded(sum, files_before) {
+            if count > 0 {
+                lately.push(IgnoredLately { row: id, content, count, files, at_ms: now_ms });
+            }
             return Ok(false);
         }
+        // The change gets a hold of its own, so that it is decided apart from any deletions.
         let note = self.deletions.held.new_hold(self.clock.now_ms, wall_ms(&self.disk.folder));
         self.remember_number(note.number)?;
         self.deletions.held.note_kind(note.number, HoldKind::Rules);
@@ -89,7 +97,8 @@ impl Engine {
         Ok(true)
     }
 
-    /// Whether a directory takes the path of another one. Holding it would leave the other hosts without either.
+    /// Whether a directory takes the path of another one, as when a deployment swaps releases. The old one's removal or
+    /// rename is sent, so holding the new one would leave the other hosts without either.
     fn takes_a_place(&self, id: LocalId) -> Result<bool, Fatal> {
         let Some(path) = self.path_of_row(id)? else { return Ok(false) };
         Ok(self.index.resolve(&path)?.is_some()
@@ -117,6 +126,7 @@ impl Engine {
     }
 
     /// The replicated files below a directory for which `ignored_as` gives the path at which they will be ignored.
+    /// Files that are ignored already do not count, nor those with `hold=never` at the old or the new path.
     fn newly_ignored(
         &mut self,
         directory: FileId,
@@ -140,7 +150,8 @@ impl Engine {
     /// Gives a held directory the name again that it has in the log.
     pub(super) fn reject_rename(&mut self, id: LocalId, mut row: Placed) -> Result<(), Fatal> {
         let place = self.place_of(&row)?;
-        // If this is where it was agreed to be, the log has moved it.
+        // With the present place as its base, the comparison finds that the log has moved the directory, and moves it
+        // back.
         if let Some(base) = &mut row.base {
             base.view.place = place;
         }

@@ -1,7 +1,9 @@
 //! Keeps the deletions of a service out of a hold that deletions elsewhere have caused.
 //!
-//! They must be harmless by themselves, and the service must keep as many files as it has lost. So `rm -rf *` is held
-//! with all of a service, however small that is.
+//! A hold waits for a person, and the standbys of a service must not fall behind for an accident in another directory.
+//!
+//! The service's deletions must be harmless by themselves, and it must keep as many files as it has lost. So
+//! `rm -rf *` is held with all of a service, however small that is.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +16,8 @@ use crate::engine::state::Engine;
 use crate::placed::LocalId;
 
 impl Engine {
-    /// The services that have no part in a mass deletion of the files below `newest`.
+    /// The services that have no part in a mass deletion. `fresh` are the deletions that are being decided. Only files
+    /// with ids below `newest` existed when the mass deletion began.
     pub(super) fn spared_services(
         &self,
         fresh: &[Deletion],
@@ -27,19 +30,25 @@ impl Engine {
             let is_its = |loss: &Loss| loss.deletion.path.is_within(directory);
             let losses =
                 || held.breaker.losses().filter(|(file, _, loss)| *file < newest && is_its(loss));
-            if !losses().any(|(.., loss)| self.pending.is_held(loss.deletion.row))
-                && !held.breaker.is_mass_among(held.rule, is_its)
-                && self
-                    .fit_into_histories(fresh.iter().filter(|it| it.path.is_within(directory)))?
-                && self.holds_files(top, losses().count().max(1))?
-            {
+            // Some of its files are held already, so the accident has reached it.
+            if losses().any(|(.., loss)| self.pending.is_held(loss.deletion.row)) {
+                continue;
+            }
+            // Its own deletions would be held anyway, for their number or for their size.
+            let own = fresh.iter().filter(|deletion| deletion.path.is_within(directory));
+            if held.breaker.is_mass_among(held.rule, is_its) || !self.fit_into_histories(own)? {
+                continue;
+            }
+            // A small service stays under the limits even if it is wiped out.
+            if self.holds_files(top, losses().count().max(1))? {
                 spared.push(directory.clone());
             }
         }
         Ok(spared.into_iter().collect())
     }
 
-    /// The deletions of these services that a new hold would take: fresh ones, and those in the outbox.
+    /// The deletions of these services that a new hold would take: the undecided (`fresh`) ones, and those in the
+    /// outbox, which a hold takes back.
     pub(super) fn deletions_in(
         &self,
         services: &Zones,
@@ -47,7 +56,8 @@ impl Engine {
     ) -> Result<BTreeSet<LocalId>, Fatal> {
         let queued = self.pending.queued().filter(|id| self.order.services.zone(*id).is_service());
         let queued = self.deletions_of(queued)?;
-        let own = fresh.iter().chain(&queued).filter(|it| services.at(&it.path).is_service());
-        Ok(own.map(|it| it.row).collect())
+        let own =
+            fresh.iter().chain(&queued).filter(|deletion| services.at(&deletion.path).is_service());
+        Ok(own.map(|deletion| deletion.row).collect())
     }
 }

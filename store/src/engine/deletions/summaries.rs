@@ -1,4 +1,7 @@
-//! The counts and the sample of each hold. They follow its rows one by one, so a status costs the same with any hold.
+//! The counts and sample paths that `status` shows of each hold (changes that await a person's approval).
+//!
+//! A hold can have very many rows and last for days. So its summary is updated as each row enters or leaves, and a
+//! status costs the same with any hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +28,7 @@ pub(super) struct HoldSummary {
     pub(super) files: u64,
     pub(super) directories: u64,
     pub(super) overwritten: u64,
+    /// All rows that may be in the sample, since any of those shown may leave the hold.
     by_path: BTreeSet<(Box<[u8]>, LocalId)>,
 }
 
@@ -46,6 +50,7 @@ impl HoldSummary {
 #[derive(Debug, Default)]
 pub(super) struct HoldSummaries {
     holds: BTreeMap<u32, HoldSummary>,
+    /// What each row has added to its summary, so that exactly this can be taken off again.
     rows: HashMap<LocalId, HeldRow>,
 }
 
@@ -78,6 +83,7 @@ impl HoldSummaries {
         if summary.files + summary.directories == 0 {
             self.holds.remove(&row.hold);
         }
+        // Gives back the memory of a large hold.
         if self.rows.is_empty() {
             self.rows.shrink_to_fit();
         }

@@ -1,4 +1,4 @@
-//! What the guard reads about many deletions before it decides about them.
+//! What the mass-deletion check reads about many deletions before it decides whether to hold them for a person.
 //!
 //! That takes several lookups for each row, and seconds for a large tree. So it is done in slices, while the engine goes
 //! on. The findings may be outdated when they are used, so only those that speak for a hold are believed: that git does
@@ -27,7 +27,8 @@ struct SurveyedRow {
 }
 
 impl Survey {
-    /// A survey of these rows. One slice is left to the decision, so the rows of a small series are read only once.
+    /// A survey of these rows, without the first `slice` of them. The decision reads that many itself, so a small
+    /// series of deletions needs no survey, and its rows are read only once.
     pub(super) fn of(rows: impl Iterator<Item = LocalId>, slice: usize) -> Self {
         Self { unread: rows.skip(slice).collect(), ..Self::default() }
     }
@@ -59,15 +60,15 @@ impl Survey {
     }
 
     pub(super) fn deletion(&self, row: LocalId) -> Option<&Deletion> {
-        self.rows.get(&row).map(|it| &it.deletion)
+        self.rows.get(&row).map(|surveyed| &surveyed.deletion)
     }
 
-    /// Whether git has to be asked about a row.
+    /// Whether git has to be asked about a row: the survey does not know it, or found that git has it.
     pub(super) fn may_be_kept_by_git(&self, row: LocalId) -> bool {
-        self.rows.get(&row).is_none_or(|it| it.is_kept_by_git)
+        self.rows.get(&row).is_none_or(|surveyed| surveyed.is_kept_by_git)
     }
 
-    /// Whether the remaining files with a content have to be counted.
+    /// Whether the remaining files with a content have to be counted: the survey does not know it, or found a copy.
     pub(super) fn may_have_copy(&self, content: ContentId) -> bool {
         self.has_copy.get(&content).copied().unwrap_or(true)
     }

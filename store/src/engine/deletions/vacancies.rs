@@ -1,5 +1,9 @@
 //! Where the files would be that take the place of deleted ones, and since when such a file counts as new.
 //!
+//! An upgrade deletes many files and puts others in their place, and must not be held as a mass deletion. This file
+//! remembers what is needed to see that, for the *window* of ten minutes in which deletions are counted. `file.index`
+//! is the entry of the log that created a file.
+//!
 //! The place of a file is its directory. If that was deleted too, it is everything below the path of the topmost deleted
 //! directory. Installers rename the old version before they delete it, so its former path is such a place as well.
 
@@ -34,32 +38,34 @@ pub(super) struct Moment {
 /// What happened to the folder within the breaker's window. Paths are those of the log.
 #[derive(Debug, Default)]
 pub(super) struct Vacancies {
+    /// The deleted directories.
     deleted: BTreeMap<RelPath, Moment>,
     /// Files whose deletion passed without counting, because another file had their content: the row of their
-    /// directory, and when.
+    /// directory, and when. If a hold follows and is rejected, they are restored with the rest of the accident.
     copies: BTreeMap<RelPath, (LocalId, u64)>,
     /// Renamed directories by their new paths, each with its former one.
     renamed: BTreeMap<RelPath, (RelPath, Moment)>,
-    /// When files began to arrive after a pause or a flush. Files that arrived together do not replace each other.
+    /// When files began to arrive after a pause or a flush. Files that arrived together do not replace each other:
+    /// otherwise the rest of a tree that was just copied in would excuse the deletion of half of it.
     batches: VecDeque<Moment>,
     /// When a user last gave a file or directory its name; `None` after a flush.
     arrived_ms: Option<u64>,
-    /// The files that have made up for a deletion, and when.
+    /// The files that have made up for a deletion, and when. Each may do so only once.
     spent: BTreeMap<LocalId, u64>,
     expired_ms: u64,
 }
 
 impl Vacancies {
-    /// Forgets what is older than the window, ten times in a window.
+    /// Forgets what is older than the window. That visits everything, so it is done only ten times in a window.
     fn expire(&mut self, now_ms: u64) {
         if now_ms < self.expired_ms + WINDOW_MS / 10 {
             return;
         }
         let is_recent = |at_ms: u64| at_ms + WINDOW_MS >= now_ms;
-        self.deleted.retain(|_, it| is_recent(it.at_ms));
+        self.deleted.retain(|_, moment| is_recent(moment.at_ms));
         self.copies.retain(|_, (_, at_ms)| is_recent(*at_ms));
-        self.renamed.retain(|_, (_, it)| is_recent(it.at_ms));
-        self.batches.retain(|it| is_recent(it.at_ms));
+        self.renamed.retain(|_, (_, moment)| is_recent(moment.at_ms));
+        self.batches.retain(|batch| is_recent(batch.at_ms));
         self.spent.retain(|_, at_ms| is_recent(*at_ms));
         self.expired_ms = now_ms;
     }
@@ -81,6 +87,7 @@ impl Vacancies {
         }
     }
 
+    /// Notes that a file or directory got its name. After a pause or a flush, that begins a batch.
     pub(super) fn arrived(&mut self, now: Moment) {
         self.expire(now.at_ms);
         if self.arrived_ms.replace(now.at_ms).is_none_or(|ms| now.at_ms >= ms + PAUSE_MS) {
@@ -92,6 +99,7 @@ impl Vacancies {
         self.arrived_ms
     }
 
+    /// Ends the present batch.
     pub(super) fn flushed(&mut self) {
         self.arrived_ms = None;
     }
@@ -106,11 +114,12 @@ impl Vacancies {
     }
 
     /// The place of what was deleted at a path. A directory that was deleted before the file was made does not count.
+    /// The file was in a later directory of the same name.
     pub(super) fn of(&self, file: FileId, path: &RelPath) -> Vacancy {
         let mut at = RelPath::root();
         for name in path.names() {
             at = at.join(&name);
-            if self.deleted.get(&at).is_some_and(|it| it.index > file.index) {
+            if self.deleted.get(&at).is_some_and(|deleted| deleted.index > file.index) {
                 return Vacancy { directory: at, is_whole: true };
             }
         }
@@ -119,28 +128,43 @@ impl Vacancies {
 
     /// The path that a deleted directory had before its last rename.
     pub(super) fn former_path(&self, vacancy: &Vacancy) -> Option<&RelPath> {
-        self.renamed.get(&vacancy.directory).filter(|_| vacancy.is_whole).map(|(from, _)| from)
+        if !vacancy.is_whole {
+            return None;
+        }
+        self.renamed.get(&vacancy.directory).map(|(from, _)| from)
     }
 
     /// Whether a directory was deleted at this path within the window, or renamed away from it.
     pub(super) fn was_left(&self, path: &RelPath, now_ms: u64) -> bool {
         let renamed = self.renamed.values().filter(|(from, _)| from == path).map(|(_, at)| at);
-        self.deleted.get(path).into_iter().chain(renamed).any(|it| it.at_ms + WINDOW_MS >= now_ms)
+        self.deleted
+            .get(path)
+            .into_iter()
+            .chain(renamed)
+            .any(|left| left.at_ms + WINDOW_MS >= now_ms)
     }
 
-    /// The first entry at which a file that arrives in this place makes up for a deleted one. Batches that began before
-    /// `from_ms` do not count.
+    /// The first entry at which a file that arrives in this place makes up for the deleted `file`; `Index::MAX` if
+    /// none.
+    ///
+    /// That is the start of the first batch after the file was made, which may be before its deletion: some programs
+    /// write the new files first. If the whole directory was deleted or renamed away earlier than that, all that came
+    /// to its path since is new. Batches that began before `from_ms` do not count.
     pub(super) fn since(&self, file: FileId, vacancy: &Vacancy, from_ms: u64) -> Index {
-        let batch = self.batches.iter().find(|it| it.index > file.index && it.at_ms >= from_ms);
+        let batch =
+            self.batches.iter().find(|batch| batch.index > file.index && batch.at_ms >= from_ms);
         let renamed = self.renamed.get(&vacancy.directory).map(|(_, moment)| moment);
         let left = self.deleted.get(&vacancy.directory).into_iter().chain(renamed);
-        let moments = left.filter(|it| vacancy.is_whole && it.index > file.index).chain(batch);
-        moments.map(|it| it.index).min().unwrap_or(Index::MAX)
+        let moments = left.filter(|left| vacancy.is_whole && left.index > file.index).chain(batch);
+        moments.map(|moment| moment.index).min().unwrap_or(Index::MAX)
     }
 
     /// The directories that were deleted since a time.
     pub(super) fn deleted_since(&self, from_ms: u64) -> impl Iterator<Item = &RelPath> {
-        self.deleted.iter().filter(move |(_, it)| it.at_ms >= from_ms).map(|(path, _)| path)
+        self.deleted
+            .iter()
+            .filter(move |(_, deleted)| deleted.at_ms >= from_ms)
+            .map(|(path, _)| path)
     }
 
     /// Takes the files that were deleted while another file had their content: since a time, or from these directories.

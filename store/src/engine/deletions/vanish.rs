@@ -1,7 +1,9 @@
 //! Files that left their place: moved, exchanged or deleted.
 //!
 //! Such a file is *missing* for half a second, in which it may be found elsewhere. Then it counts as deleted, and
-//! `weigh` decides about the deletion.
+//! `weigh.rs` decides about the deletion. Without that wait, a swap of names would reach the other hosts as a deletion
+//! and a new file. A row without a base is unknown to the log and is just dropped, unless its creation is in flight:
+//! the log may still commit that, and then needs the deletion too.
 
 use pickbox_fs::Found;
 use pickbox_types::content_id::INLINE_BYTES_MAX;
@@ -20,14 +22,18 @@ use crate::placed::{LocalId, Placed, Seen};
 const NAMELESS_MAX: usize = 65_536;
 
 impl Engine {
+    /// Takes in the watcher's report that a name is gone. The disk is asked again before that counts as a deletion.
     pub(in crate::engine) fn gone_at(&mut self, parent: LocalId, name: &Name) -> Result<(), Fatal> {
+        // The log may have deleted the directory, which stayed only for ignored files. This may have been the last one.
         self.try_kept(parent)?;
         let Some((id, row)) = self.row_at(parent, name)? else { return Ok(()) };
+        // What happens to an ignored file is not replicated.
         if self.is_ignored_row(id, &row)? {
             return Ok(());
         }
         // The sighting may be older than a file that was placed there since. A check that fails does not rule that out.
         match self.look(parent, name) {
+            // The row is right as it is: it shows the file that is there, or a deleted one that is kept on purpose.
             Found::Present(_)
                 if self.is_lingering_file(id) || self.stands_as_seen(parent, name)? =>
             {
@@ -38,11 +44,13 @@ impl Engine {
             Found::Unknown(_) | Found::Absent => {}
         }
 
+        // A copy of a service's database may name this file, and must not reach the other hosts without it. The row
+        // then *lingers*: it shows the deleted file until that is sent.
         if self.lingers(id)? { Ok(()) } else { self.vanished(id) }
     }
 
-    /// Another file has the place of this one. If two files swapped names, this one is found elsewhere, so it does not
-    /// count as deleted yet.
+    /// Notes that another file has the place of this one. If two files swapped names, this one is found elsewhere, so
+    /// it does not count as deleted yet.
     pub(in crate::engine) fn left(
         &mut self,
         id: LocalId,
@@ -51,6 +59,7 @@ impl Engine {
         if base.is_none() && !self.pending.is_in_flight(id) {
             return self.vanished(id);
         }
+        // Its queued change, and any verdict on its deletion, are for a place that it no longer has.
         self.pending.unqueue(id);
         self.pending.forget_deletion(id);
         self.mark_missing(id);
@@ -59,18 +68,20 @@ impl Engine {
 
     /// Lets a symlink or a large file that was deleted alone wait for a successor, and returns whether it is one. After
     /// `rm current; ln -s NEW current`, or `rm data; mv NEW data`, the successor may take long to arrive elsewhere, and
-    /// the name must not be missing there until then (P10).
+    /// the name must not be missing there until then.
     pub(in crate::engine) fn awaits_successor(
         &mut self,
         parent: LocalId,
         name: &Name,
     ) -> Result<bool, Fatal> {
         let Some((id, row)) = self.row_at(parent, name)? else { return Ok(false) };
+        // A copy of a database needs this file. `gone_at` has to see the deletion, to let the row linger.
         if self.is_needed(id) {
             return Ok(false);
         }
         let waits = row.seen.is_some_and(|Seen { stat, .. }| match stat.kind {
             Kind::Symlink => true,
+            // The successor of a small file can be slow too, if it is a large file that is being sent.
             Kind::File => stat.size > INLINE_BYTES_MAX || self.pending.has_offers(),
             Kind::Directory | Kind::Special => false,
         });
@@ -99,6 +110,7 @@ impl Engine {
 
     /// Decides about the missing rows whose time is over.
     pub(in crate::engine) fn end_overdue_missing(&mut self) -> Result<(), Fatal> {
+        // After an outage, only the end of the first scan shows which files are really gone.
         if self.is_recovering() {
             return Ok(());
         }
@@ -114,6 +126,7 @@ impl Engine {
         let Some(row) = self.row(id)? else { return Ok(()) };
         let is_at_its_name = self.row_at(row.parent, &row.name)?.is_some_and(|(at, _)| at == id);
         match self.lost_on_the_way(row.parent)? {
+            // No other file has taken its name, so only a look can tell whether it is there.
             None if is_at_its_name => return self.look_again(id),
             Some(lost) if self.pending.is_missing(lost) => {
                 // The directory above is missing too and decides about this row.
@@ -176,6 +189,7 @@ impl Engine {
                 self.mark_missing(id);
                 return Ok(());
             }
+            // The modification time of the directory is replicated too.
             self.directory_edited(row.parent);
         }
         // A file has rows below it if it has just replaced a directory.
@@ -188,9 +202,11 @@ impl Engine {
         self.lost_from_view(id, row)
     }
 
-    /// A file of the log was deleted. Its inode may still turn up elsewhere.
+    /// Marks the file of a row as deleted, and compares the row with the log. Its inode may still turn up elsewhere.
     fn lost_from_view(&mut self, id: LocalId, mut row: Placed) -> Result<(), Fatal> {
         self.remember_gone(id, &row);
+        // These parts learn of the deletion only once: the copies of databases, the ignore rules, and the count of new
+        // files that make up for deleted ones.
         if row.seen.take().is_some() {
             self.row_loses_file(id)?;
             self.note_rule_deletion(id, &row);
@@ -200,11 +216,12 @@ impl Engine {
         self.settle(id)
     }
 
+    /// Marks all rows below a directory as deleted.
     pub(in crate::engine) fn children_vanish(&mut self, id: LocalId) -> Result<(), Fatal> {
         self.children_vanish_unless(id, |_, _| Ok(false))
     }
 
-    /// As [`Self::children_vanish`], except for the rows that stay, with all below them.
+    /// Marks the rows below a directory as deleted, except for those that `stays` accepts, with all below them.
     pub(in crate::engine) fn children_vanish_unless(
         &mut self,
         id: LocalId,
@@ -224,9 +241,11 @@ impl Engine {
                 }
             }
         }
+        // Entries come before their directories.
         for child in found.into_iter().rev() {
             let Some(row) = self.row(child)? else { continue };
-            // A directory that stays deleted is reported again by each walk.
+            // Each walk reports a deleted directory again. Rows that are held or await the check need not be written
+            // anew.
             if row.seen.is_none() && self.pending.is_withheld(child) {
                 continue;
             }
@@ -240,7 +259,7 @@ impl Engine {
     }
 
     /// Stores the inodes of a directory and those below it before their rows are dropped. The watcher did not report
-    /// their deletion and may find them elsewhere.
+    /// their deletion and may find them elsewhere. It would take that for a rename, and not report their entries.
     pub(in crate::engine) fn give_up(&mut self, top: LocalId) -> Result<(), Fatal> {
         let mut stack = vec![top];
         while let Some(id) = stack.pop() {
@@ -250,6 +269,7 @@ impl Engine {
                 continue;
             }
             self.owe_list(&stat);
+            // The set has overflowed, so the whole folder will be walked.
             if self.sightings.given_up.is_empty() {
                 return Ok(());
             }
@@ -261,7 +281,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Stores that a directory must be listed when it is found.
+    /// Stores that a directory must be listed when it is found. With too many of them, the whole folder is walked
+    /// instead.
     pub(in crate::engine) fn owe_list(&mut self, stat: &Stat) {
         self.sightings.given_up.insert((stat.ino, stat.btime));
         if self.sightings.given_up.len() > GIVEN_UP_MAX {

@@ -1,8 +1,12 @@
-//! Decides whether the deletions of this node pass or are held (trap T20).
+//! Decides whether the deletions of this node pass, or are held until a person approves them.
 //!
-//! They are weighed together when their [series](pickbox_types::series) ends. The files that make up for them may come later:
-//! `npm ci` deletes first, and `git checkout` writes its index last. So a large series waits for such work too, and a
-//! young hold is [reviewed](super::review).
+//! Deletions less than 2 s apart are a [series](pickbox_types::series). They are *fresh* until the series ends, and are
+//! then *weighed* together, so that `rm -r` is held as a whole. The *breaker* counts the files lost in the last ten
+//! minutes, and says when they are too many. The rows of a large series are first read in a *survey*, a slice in each
+//! pass.
+//!
+//! The files that make up for deletions may come later: `npm ci` deletes first, and `git checkout` writes its index
+//! last. So a large series waits for such work too, and a young hold is [reviewed](super::review).
 
 use std::collections::BTreeSet;
 
@@ -32,7 +36,8 @@ impl Engine {
     /// Passes the fresh deletions to the outbox or holds them, if their series has ended.
     pub(in crate::engine) fn weigh_deletions(&mut self) -> Result<(), Fatal> {
         self.reviews_pass()?;
-        // If it cannot go on now, its findings would grow old. It is surveyed anew then.
+        // The survey is taken out first. If it cannot go on now, its findings would grow old, so it is dropped and made
+        // anew.
         let ended = self.deletions.ended_series.take();
         if !self.may_weigh()
             || !self.deletions.held.is_reported(self.clock.now_ms)
@@ -59,11 +64,15 @@ impl Engine {
         if self.knows_room_for(&fresh)? {
             return self.decide_series(fresh, &series);
         }
-        // The other hosts are being asked for their room. Their answers may not outlast another survey.
-        self.deletions.ended_series = Some(series).filter(|it| !it.survey.is_empty());
+        // The other hosts are being asked for the room in their histories. A large series keeps its survey, since their
+        // answers could be outdated by the end of another one. A small series has none, and is just tried again.
+        if !series.survey.is_empty() {
+            self.deletions.ended_series = Some(series);
+        }
         Ok(())
     }
 
+    /// Counts the losses of a series, and then passes it, or holds it without the deletions that are unrelated.
     fn decide_series(&mut self, fresh: Vec<Deletion>, series: &EndedSeries) -> Result<(), Fatal> {
         let end = series.end;
         let fresh = self.without_git(fresh, &series.survey)?;
@@ -73,28 +82,39 @@ impl Engine {
         let losses = self.losses_among(&fresh, &series.survey)?;
         let lost: BTreeSet<_> = losses.iter().map(|(file, _)| *file).collect();
         self.deletions.held.breaker.count(size, losses);
+        // There are two reasons for a hold: the bytes fit no history, or the files are too many. Each gives an id above
+        // those of the files that existed when the mass deletion began.
         let too_large = self.exceeding_room(&fresh, size.newest)?;
         let mut replaced = Vec::new();
+        // The search for new files that replace deleted ones reads directories, so it is made only if a hold threatens.
         if too_large.is_some() || self.deletions.held.breaker.mass(rule).is_some() {
             replaced = self.take_replaced(end)?;
         }
         let Some(newest) = too_large.max(self.deletions.held.breaker.mass(rule)) else {
             self.note_fates(&fresh, |_| Fate::Passed);
-            for it in fresh {
-                if it.kind != DeletedKind::Directory && !lost.contains(&it.file) {
-                    self.deletions.vacancies.copy_deleted(it.path, it.parent, self.clock.now_ms);
+            // Files that have a copy were not counted. They are remembered, so that the rejection of a later hold
+            // restores them too.
+            for deletion in fresh {
+                if deletion.kind != DeletedKind::Directory && !lost.contains(&deletion.file) {
+                    self.deletions.vacancies.copy_deleted(
+                        deletion.path,
+                        deletion.parent,
+                        self.clock.now_ms,
+                    );
                 }
             }
             self.pending.pass_deletions(&BTreeSet::new());
             return Ok(());
         };
-        // New files make up for deleted ones only while the old bytes are kept.
-        let (offset, overwritten) =
-            if too_large.is_some() { (&[][..], &replaced[..]) } else { (&replaced[..], &[][..]) };
+        // New files make up for deleted ones only while the histories keep the old bytes. Otherwise the replaced files
+        // are held as overwrites.
+        let offset: &[Loss] = if too_large.is_some() { &[] } else { &replaced };
+        let overwritten: &[Loss] = if too_large.is_some() { &replaced } else { &[] };
         let mut passing = self.bystanders(&fresh, offset, newest, end)?;
         let spared = self.spared_services(&fresh, newest)?;
         passing.extend(self.deletions_in(&spared, &fresh)?);
         if let Some(number) = self.hold_all_but(&fresh, passing, overwritten)? {
+            // Some deletions of this accident were committed before the hold. A rejection has to restore them too.
             self.note_escaped(number, newest, &spared)?;
             if too_large.is_some() {
                 self.deletions.held.note_lack_of_room(number, newest);
@@ -103,8 +123,9 @@ impl Engine {
         Ok(())
     }
 
-    /// Further deletions must not join a hold that is decided, and a review must not end one that was rejected. The rows
-    /// that are on their way into a hold must not be weighed again.
+    /// Whether deletions may be weighed, and holds reviewed. Neither happens while rows enter or leave a hold. Further
+    /// deletions must not join a hold that is decided, a review must not end one that was rejected, and the rows that
+    /// are on their way into a hold must not be weighed again.
     pub(super) fn may_weigh(&self) -> bool {
         self.may(Activity::Weigh) && !self.is_carrying_out()
     }
@@ -120,8 +141,10 @@ impl Engine {
             return Ok(Some(SeriesEnd::Complete));
         }
         let is_large = u64::try_from(waiting).unwrap_or(u64::MAX) > files;
-        let arrived_ms = self.deletions.vacancies.arrived_ms().filter(|_| is_large);
+        // A series that could be held also waits while new files arrive, since they may replace the deleted ones.
+        let arrived_ms = if is_large { self.deletions.vacancies.arrived_ms() } else { None };
         let Some(end) = held.series.end(waiting, arrived_ms, now_ms) else { return Ok(None) };
+        // The rest waits for git. A single deletion is not worth that, and leaves at once.
         if self.deletions.repositories.is_empty() || waiting == 1 {
             return Ok(Some(end));
         }
@@ -130,12 +153,15 @@ impl Engine {
             None => self.work_trees_of_fresh()?,
         };
         let series = &self.deletions.held.series;
+        // Only the index that git writes at its end shows that git deleted the files. But a flush wants its answer now,
+        // and a lock may have been left behind by a crash.
         let may_wait = is_large && !series.is_flushed() && series.waited_ms(now_ms) < GIT_MS_MAX;
         if may_wait && self.is_git_at_work(&work_trees) {
             self.deletions.held.work_trees = Some(work_trees);
             return Ok(None);
         }
         if is_large {
+            // The watcher may not have reported the new index yet.
             self.read_indexes_again(&work_trees);
         }
         Ok(Some(end))
@@ -150,12 +176,15 @@ impl Engine {
         let kept = self.kept_by_git_among(&deletions, survey)?;
         for id in &kept {
             self.pending.approve_deletion(*id);
-            // Their bytes do not count either, also after a restart.
-            if let Some(row) = self.row(*id)?.filter(|_| self.has_brake()) {
+            // The brake on overwrites would count their bytes. An approval in the row exempts them, also after a
+            // restart.
+            if let Some(row) = self.row(*id)?
+                && self.has_brake()
+            {
                 self.set_row(*id, Some(&Placed { hold: Some(HoldState::Approved), ..row }))?;
             }
         }
-        deletions.retain(|it| !kept.contains(&it.row));
+        deletions.retain(|deletion| !kept.contains(&deletion.row));
         Ok(deletions)
     }
 
@@ -166,29 +195,32 @@ impl Engine {
         mut passing: BTreeSet<LocalId>,
         overwritten: &[Loss],
     ) -> Result<Option<u32>, Fatal> {
-        // A directory stays with the held files in it.
+        // A directory cannot be deleted while the log has files in it, so it stays with the held ones, of this hold or
+        // an earlier one.
         let mut held: Vec<_> =
-            fresh.iter().map(|it| it.row).filter(|id| !passing.contains(id)).collect();
+            fresh.iter().map(|deletion| deletion.row).filter(|id| !passing.contains(id)).collect();
         let mut above: Vec<_> = self.deletions.held.directories().collect();
-        above.extend(fresh.iter().filter(|it| !passing.contains(&it.row)).map(|it| it.parent));
+        let staying = fresh.iter().filter(|deletion| !passing.contains(&deletion.row));
+        above.extend(staying.map(|deletion| deletion.parent));
         while let Some(id) = above.pop() {
             if passing.remove(&id) {
                 held.push(id);
                 above.extend(self.row(id)?.map(|row| row.parent));
             }
         }
-        // Unlike a deletion that passed the breaker, such a one is not recalled by the hold.
+        // A new hold takes back the deletions that merely passed the check. These are approved, so that they stay out.
         for id in &passing {
             self.pending.approve_deletion(*id);
         }
         let held_rows = held.iter().copied().collect();
         let overwritten = overwritten.iter().map(|loss| loss.deletion.row).collect();
         let number = if held.is_empty() { None } else { Some(self.hold(held, &overwritten)?) };
-        self.note_fates(fresh, |id| match number.filter(|_| !passing.contains(&id)) {
-            Some(number) => Fate::Held(number),
-            None => Fate::Beside,
+        self.note_fates(fresh, |id| match number {
+            Some(number) if !passing.contains(&id) => Fate::Held(number),
+            _ => Fate::Beside,
         });
-        // What the log has deleted meanwhile needs no decision.
+        // The remaining rows are not among `fresh`: the log has deleted their files meanwhile, so they need no
+        // decision. The held rows are excepted, because those beyond the first slice have not entered the hold yet.
         self.pending.pass_deletions(&held_rows);
         Ok(number)
     }
@@ -206,8 +238,10 @@ impl Engine {
         let wall_ms = wall_ms(&self.disk.folder);
         for number in self.deletions.held.recall(&self.pending, now_ms, wall_ms) {
             let held = self.deletions_of(self.pending.held_in(number).collect::<Vec<_>>())?;
-            for it in held.iter().filter(|it| it.kind == DeletedKind::Directory) {
-                self.row(it.row)?.map_or(Ok(()), |row| self.note_vacancy(&row))?;
+            // The deleted directories were known only in memory. They say where new files can make up for the held
+            // ones.
+            for deletion in held.iter().filter(|deletion| deletion.kind == DeletedKind::Directory) {
+                self.row(deletion.row)?.map_or(Ok(()), |row| self.note_vacancy(&row))?;
             }
             let size = self.folder_size();
             let losses = self.losses_among(&held, &Survey::default())?;
@@ -221,10 +255,11 @@ impl Engine {
     pub(in crate::engine) fn guard_deadline(&self) -> Option<u64> {
         let review_ms = self.deletions.reviews.due_ms(self.deletions.vacancies.arrived_ms());
         let restore_ms = self.next_tick(self.deletions.rejections.has_to_send());
+        let ended = self.deletions.ended_series.as_ref();
         let is_surveying = self.deletions.reviews.is_busy()
-            || self.deletions.ended_series.as_ref().is_some_and(|it| !it.survey.is_complete());
-        // Nothing is weighed while the disk is full.
-        let has_slices = self.has_work_on_holds() || is_surveying && !self.is_stalled();
+            || ended.is_some_and(|series| !series.survey.is_complete());
+        // Nothing is weighed while the disk is full, so a deadline for a survey would only make the loop spin.
+        let has_slices = self.has_work_on_holds() || (is_surveying && !self.is_stalled());
         let slice_ms = has_slices.then_some(self.clock.now_ms);
         [review_ms, restore_ms, slice_ms, self.deletions.rejections.deadline()]
             .into_iter()
@@ -232,6 +267,7 @@ impl Engine {
             .min()
     }
 
+    /// The number of files in the log, and an id above those of all of them: the first that the next entry can assign.
     pub(super) fn folder_size(&self) -> FolderSize {
         let counts = self.index.counts();
         let index = self.index.position().index.next();

@@ -1,4 +1,7 @@
-//! The one-time scan of this disk for access lists.
+//! The state of the one-time scan of this disk for access lists (POSIX ACLs).
+//!
+//! When the cluster's level rises, the log may begin to store lists, or more about them. No file changes by that, so no
+//! event makes the engine read them. `access_lists.rs` therefore goes through all rows once.
 
 use pickbox_types::level::Level;
 
@@ -11,7 +14,7 @@ use crate::placed::LocalId;
 const DONE_ROW: &str = "lists";
 /// The value of that row. Version 0.2.0 stored an empty one.
 const DONE: &[u8] = &[1];
-/// Its value after a scan at [`Level::RULES`] or later.
+/// The value of that row after a scan at [`Level::RULES`] or later.
 const DONE_WITH_MASKS: &[u8] = &[2];
 
 /// Why the disk is scanned.
@@ -28,7 +31,7 @@ pub(in crate::engine) enum ScanReason {
 /// How far the scan is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::engine) enum AccessListScan {
-    /// It has not begun.
+    /// The scan has not begun.
     Due(ScanReason),
     /// `after` is the last row that was examined. Rows from `end` on are younger than the scan: their files were
     /// examined with their lists from the beginning.
@@ -41,7 +44,7 @@ pub(in crate::engine) enum AccessListScan {
 }
 
 impl AccessListScan {
-    /// A scan that a former run did not complete begins anew.
+    /// Finds out from the index which scan is due. One that a former run did not complete begins anew.
     pub(in crate::engine) fn load(index: &IndexDb) -> Result<Self, Fatal> {
         Ok(match meta_of(index, DONE_ROW)?.as_deref() {
             None => Self::Due(ScanReason::FirstRead),
@@ -56,7 +59,8 @@ impl AccessListScan {
         set_meta_of(index, DONE_ROW, value)
     }
 
-    /// The scan after the level has risen to [`Level::RULES`]. One that is under way begins anew.
+    /// The scan after the level has risen to [`Level::RULES`]. One that is under way begins anew, since its rows so far
+    /// lack the masks. It keeps its reason, because a first scan protects unread lists from removal.
     pub(super) fn for_masks(self) -> Self {
         Self::Due(self.reason().unwrap_or(ScanReason::Masks))
     }

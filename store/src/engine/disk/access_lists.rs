@@ -1,6 +1,10 @@
-//! Access lists, between the words of the log and the numbers of this host.
+//! Translates access lists (POSIX ACLs) between the log, which names accounts, and this disk, which has numbers.
 //!
-//! The log has them since [`Level::LISTS`]. Before that level, each host keeps its own lists and rows do not contain
+//! The entries of accounts that this host lacks are left out on the disk, and others may have a former number until the
+//! daemon corrects it (`stand_ins` has the notes of both). Neither may be read back as a user's edit, which would remove
+//! those entries on all hosts.
+//!
+//! The log has lists since [`Level::LISTS`]. Before that level, each host keeps its own lists and rows do not contain
 //! them. So when the level comes into force, every file is examined once more. The same scan runs once after an
 //! upgrade from 0.2.0, to find the lists that are too long for the log, and once at [`Level::RULES`]: since then the log
 //! also has the rights of the owning group that the mask hides, and lists that have a mask but name nobody.
@@ -25,8 +29,8 @@ impl Engine {
         self.index.level() >= Level::LISTS
     }
 
-    /// Adds the accounts of the agreed lists that this host does not know, or whose entries are not corrected yet:
-    /// somebody who edits a list here cannot have removed them.
+    /// Adds to the lists that were read from the disk (`attached`) the entries of the row (`known`) whose accounts this
+    /// host does not know, or that are not corrected yet: somebody who edits a list here cannot have removed them.
     pub(in crate::engine) fn with_unknown(
         &mut self,
         attached: ReplicatedAttributes,
@@ -34,18 +38,22 @@ impl Engine {
         known: Option<&Seen>,
     ) -> ReplicatedAttributes {
         if attached.xattrs.has_long_lists() {
+            // Lists that are too long for the log are only a placeholder here.
             return attached;
         }
-        let Some(known) = known.filter(|it| attached.xattrs.has_lists() || it.xattrs.has_lists())
+        let Some(known) =
+            known.filter(|known| attached.xattrs.has_lists() || known.xattrs.has_lists())
         else {
             return attached;
         };
         let Owners { accounts, stand_ins, .. } = &mut self.disk.owners;
         let mut lists = attached.xattrs.lists();
         let agreed = known.attributes().xattrs.lists();
+        // A power outage may have undone the correction that gave this very file its list. That is no removal.
         if lists.access.is_none() && known.stat.same_inode(stat) {
             lists.access = known.xattrs.lists().access.filter(|list| stand_ins.may_have_lost(list));
         }
+        // Entries are added only to a list that both the disk and the row have.
         if lists == Lists::default() || agreed == Lists::default() {
             return attached;
         }
@@ -54,11 +62,15 @@ impl Engine {
         {
             let (Some(now), Some(agreed)) = (now, agreed) else { continue };
             *now = stand_ins.as_meant(now, &agreed, accounts);
+            // A former version did not note which entries it left out. Such an entry was not removed if the file is
+            // unchanged, or if the disk did not have the entry before either.
             now.add(&agreed, |kind, who| {
                 stand_ins.is_unrecorded(kind, who)
                     && (known.stat.same_to_ctime(stat)
-                        || !known.xattrs.lists().named().any(|it| it == (kind, who)))
+                        || !known.xattrs.lists().named().any(|entry| entry == (kind, who)))
             });
+            // Entries of missing accounts stay. So do those whose look-up has no answer, but they may have been
+            // removed: the list then gets a placeholder, which keeps it from being sent until it is read again.
             let mut is_undecided = false;
             now.add(&agreed, |kind, who| {
                 let id = accounts.id_of(kind, who);
@@ -73,8 +85,8 @@ impl Engine {
         fitted(&attached, &lists).0
     }
 
-    /// Reads the lists of a new entry in the words of its directory's default list, from which the kernel has copied
-    /// them. That list may have the number of an account that is gone, or that awaits its correction.
+    /// Reads the lists of a new entry with the accounts of its directory's default list, from which the kernel has
+    /// copied them. That list may have the number of an account that is gone, or that awaits its correction.
     pub(in crate::engine) fn with_inherited(
         &mut self,
         attached: ReplicatedAttributes,
@@ -90,7 +102,8 @@ impl Engine {
         fitted(&attached, &Lists { access: access.map(&mut named), default: default.map(named) }).0
     }
 
-    /// Reads back the lists of an entry that was made with `wanted`. A number that it has kept stands for its account there.
+    /// Reads back the lists of an entry that the daemon made with `wanted`. A number that it has kept for a renamed
+    /// account reads as the new name, but stands for the account in `wanted`.
     pub(in crate::engine) fn with_kept_names(&mut self, read: Xattrs, wanted: &Xattrs) -> Xattrs {
         if !read.has_lists() || read.has_long_lists() {
             return read;
@@ -102,6 +115,7 @@ impl Engine {
             [(&mut lists.access, agreed.access), (&mut lists.default, agreed.default)]
         {
             let (Some(now), Some(agreed)) = (now, agreed) else { continue };
+            // Only a list with such a number is rewritten. It then gets the entries that were left out too.
             if stand_ins.with_names_of(now, &agreed, accounts) != *now {
                 *now = stand_ins.as_meant(now, &agreed, accounts);
                 now.add(&agreed, |kind, who| accounts.id_of(kind, who) == Ok(None));
@@ -116,7 +130,7 @@ impl Engine {
         self.row(id).ok()??.seen?.attributes().xattrs.lists().default
     }
 
-    /// The user attributes of a file, with its lists in the words of the log.
+    /// The user attributes of a file, with its lists as the log has them at its present level.
     pub(in crate::engine) fn with_lists(&mut self, mut found: UserAttributes) -> UserAttributes {
         if self.index.level() < Level::RULES {
             found.lists.access = found.lists.access.and_then(AccessList::as_of_first_level);
@@ -137,18 +151,19 @@ impl Engine {
         })
     }
 
-    /// The lists to set on this disk; `None` if its lists are to stay.
+    /// The lists to set on this disk; `None` if its lists are to stay. It fails while a look-up has no answer.
     pub(super) fn lists_here(
         &mut self,
         wanted: &Xattrs,
     ) -> Result<Option<Lists<u32>>, AccountUnknown> {
-        // Lists from before the level are read first, so they must not be removed.
+        // Below `Level::LISTS`, lists are each host's own. Those from that time are not in the log until the first scan
+        // has read them, so a version without lists must not remove them before.
         let is_unread = self.disk.lists_read.reason() == Some(ScanReason::FirstRead);
-        if !self.has_lists() || is_unread && !wanted.has_lists() {
+        if !self.has_lists() || (is_unread && !wanted.has_lists()) {
             return Ok(None);
         }
         let lists = self.disk.owners.accounts.lists(wanted)?;
-        // They are read back once they are set.
+        // The lists are read back once they are set, which needs the name of each number.
         self.disk.owners.accounts.require_names(&lists)?;
         Ok(Some(lists))
     }
@@ -172,10 +187,12 @@ impl Engine {
             AccessListScan::Running { reason, after, end } => (reason, after, end),
             AccessListScan::Done => return Ok(()),
         };
+        // The scan goes by the rows, which are complete only after the first walk.
         if !self.has_lists() || !self.has_scanned() {
             return Ok(());
         }
         let mut page = self.tables()?.page(after, PAGE_ROWS)?;
+        // Younger rows were read with their lists. Leaving them out lets the scan end while files are being made.
         page.retain(|(id, _)| *id < end);
         let Some((last, _)) = page.last() else {
             self.disk.lists_read = AccessListScan::Done;
@@ -191,11 +208,11 @@ impl Engine {
         Ok(())
     }
 
+    /// Reads the attributes of a row's file again, and compares the row with the log if they differ from its own.
     fn look_for_lists(&mut self, id: LocalId) -> Result<(), Fatal> {
         let Some(mut row) = self.row(id)? else { return Ok(()) };
         let Some(seen) = row.seen.take() else { return Ok(()) };
-        let at = (row.parent, &row.name);
-        let read = self.read_attributes_or_retry(at, &seen.stat, Some(&seen))?;
+        let read = self.read_attributes_or_retry(row.parent, &row.name, &seen.stat, Some(&seen))?;
         let attached = read.map(|read| read.attached);
         let Some(attached) = attached.filter(|attached| !seen.has(attached)) else { return Ok(()) };
         row.seen = Some(seen.with(Some(attached)));
@@ -205,7 +222,7 @@ impl Engine {
 
     /// Whether files are still to be examined for lists.
     pub(in crate::engine) fn reads_lists(&self) -> bool {
-        self.has_lists() && self.disk.lists_read != AccessListScan::Done || self.awaits_masks()
+        (self.has_lists() && self.disk.lists_read != AccessListScan::Done) || self.awaits_masks()
     }
 
     /// Whether the level has risen to [`Level::RULES`] since the last scan began.

@@ -1,4 +1,5 @@
-//! The rows that wait for the name service. `unnamed_rows.rs` says why they do.
+//! The rows that wait for the name service. A local file cannot be sent before the names of its owner and of the
+//! accounts in its ACL are known. The rows are grouped by look-up, so that one answer releases all of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +18,7 @@ impl UnnamedRows {
         self.0.is_empty()
     }
 
+    /// Ends the wait of a row. A look-up that no row waits for is not repeated any more.
     pub(in crate::engine) fn remove(&mut self, id: LocalId) {
         self.0.retain(|_, (_, rows)| {
             rows.remove(&id);
@@ -36,7 +38,14 @@ impl UnnamedRows {
     /// Repeats the look-ups that are due, and removes the rows whose look-up has an answer.
     pub(super) fn take_answered(&mut self, accounts: &mut Accounts) -> Vec<LocalId> {
         let answered = self.0.extract_if(.., |query, (last, _)| {
-            accounts.look_up(query).map_err(|unknown| *last = unknown).is_ok()
+            match accounts.look_up(query) {
+                Ok(_) => true,
+                Err(unknown) => {
+                    // The status shows the latest error.
+                    *last = unknown;
+                    false
+                }
+            }
         });
         answered.flat_map(|(_, (_, rows))| rows).collect()
     }

@@ -1,4 +1,4 @@
-//! Opens the directories of rows and keeps them open.
+//! Opens the directories of rows and keeps them open, so that work on a file need not resolve its path again.
 
 use std::sync::Arc;
 
@@ -28,10 +28,12 @@ impl Engine {
         Ok(dir)
     }
 
-    /// Closes the directories of a file, here and in the log, if they were opened by a former path. Errors would name that.
+    /// Closes the directory of a file, both the one on this disk and the one in the log, if it was opened by a path
+    /// that it no longer has. Error messages would name that path.
     pub(in crate::engine) fn close_moved_parents(&mut self, file: FileId) -> Result<(), Fatal> {
         let here = self.row_of(file)?.map_or(Ok(None), |id| self.row(id))?.map(|row| row.parent);
-        let agreed = self.index.record(file)?.map_or(Ok(None), |it| self.row_of(it.parent))?;
+        let agreed =
+            self.index.record(file)?.map_or(Ok(None), |record| self.row_of(record.parent))?;
         for id in here.into_iter().chain(agreed) {
             if let Some(dir) = self.disk.dirs.get(&id)
                 && self.path_of_row(id)?.is_some_and(|path| path != *dir.path())
@@ -52,6 +54,8 @@ impl Engine {
             Some(path) => self.disk.folder.dir(path)?,
             None => self.open_away(id)?,
         };
+        // A user may have put another directory at this path, which the watcher has not reported yet. Files must not be
+        // placed into that one.
         if id != LocalId::ROOT {
             let row = self.row(id).map_err(|_| absent())?.ok_or_else(absent)?;
             let expected = row.seen.ok_or_else(absent)?.stat;
@@ -72,6 +76,7 @@ impl Engine {
             let row = self.row(at).map_err(|_| absent())?.ok_or_else(absent)?;
             names.push(row.name);
             at = row.parent;
+            // The directory is not in quarantine after all, or its rows form a cycle.
             if at == LocalId::ROOT || names.len() > DEPTH_MAX {
                 return Err(absent());
             }

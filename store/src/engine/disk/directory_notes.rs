@@ -1,4 +1,12 @@
-//! Decides whose time a directory has: a user's, which is sent, or the daemon's, which is replaced by the log's.
+//! Decides whose modification time a directory has: a user's, which is sent, or the daemon's, which is replaced by the
+//! log's.
+//!
+//! Each file that the daemon places changes the time of its directory. If that were sent, the nodes would send times
+//! back and forth. So the daemon notes when it wrote, and sets the log's time again a moment later.
+//!
+//! Programs that cache a listing compare times for equality, so a directory must not show the same time with other
+//! names in it. It gets the log's time plus a *step* of about a microsecond instead. Such a time *stands for* the
+//! log's.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -11,11 +19,12 @@ use crate::placed::LocalId;
 const DELAY_MS: u64 = 1_000;
 /// How much older than the clock a new time can be on a file system with coarse times.
 pub(super) const COARSE_SECS: i64 = 2;
-/// The replicated times that are remembered for one directory, and the directories for which they are.
+/// The most replicated times that are remembered for one directory.
 const SHOWN_MAX: usize = 4;
+/// The most directories for which shown times are remembered.
 const SHOWING_MAX: usize = 16_384;
 
-/// What a user did to a directory.
+/// What a user did to a directory. The later variant is the stronger evidence, and prevails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::engine) enum Edit {
     /// Perhaps set its time. The event may also be the echo of the daemon's own call.
@@ -29,6 +38,7 @@ pub(in crate::engine) enum Edit {
 pub(super) enum Write {
     /// It puts a new version of a file under the same name.
     Version,
+    /// It adds, removes or renames an entry.
     Names,
 }
 
@@ -37,7 +47,7 @@ pub(super) enum Write {
 pub(super) struct DirectoryNote {
     /// The times that the daemon's own writes can have given it. The end is known when the pass is over.
     written: Option<(Time, Option<Time>)>,
-    /// The time that it showed before them, as long as it still has the same names.
+    /// The time that it showed before those writes, as long as it still has the same names. It may show that again.
     unchanged: Option<Time>,
     /// The log's time before it changed.
     former: Option<Time>,
@@ -46,8 +56,9 @@ pub(super) struct DirectoryNote {
 }
 
 impl DirectoryNote {
-    /// Whether a time on the disk is to be replaced by the log's. Any other newer time comes from a change that is
-    /// ignored or not reported yet. It stays, because programs such as git and Python rely on it to notice new files.
+    /// Whether a time on the disk is to be replaced by the log's: if it is older, of unknown origin, or known to be no
+    /// user's. Any other newer time comes from a change that is ignored or not reported yet. It stays, because programs
+    /// such as git and Python rely on it to notice new files.
     pub(super) fn replaces(&self, disk: Time, agreed: Time) -> bool {
         !stands_for(disk, agreed) && (disk < agreed || self.is_doubtful || self.explains(disk))
     }
@@ -69,6 +80,7 @@ pub(in crate::engine) struct DirectoryNotes {
     due: VecDeque<(u64, LocalId)>,
     /// Directories that the daemon wrote to in this pass.
     writing: Vec<LocalId>,
+    /// The directories that users have changed, and whose time is still to be sent.
     edited: BTreeMap<LocalId, Edit>,
     /// When `edited` is sent even without another change.
     send_ms: Option<u64>,
@@ -88,20 +100,22 @@ impl DirectoryNotes {
         })
     }
 
-    /// A directory shows a time that stands for `agreed`.
+    /// Notes that a directory shows a time that stands for `agreed`, so that this step is not used again.
     pub(super) fn shows(&mut self, id: LocalId, time: Time, agreed: Time) {
         if self.shown.len() >= SHOWING_MAX && !self.shown.contains_key(&id) {
-            // The daemon looks at that directory's time before it writes to it again.
+            // Forgetting one does little harm: the daemon looks at a directory's time before it writes to it again.
             self.shown.pop_first();
         }
         let shown = self.shown.entry(id).or_default();
-        let last = shown.iter().copied().filter(|it| stands_for(*it, agreed)).fold(time, Time::max);
-        shown.retain(|it| !stands_for(*it, agreed));
+        let last =
+            shown.iter().copied().filter(|time| stands_for(*time, agreed)).fold(time, Time::max);
+        shown.retain(|time| !stands_for(*time, agreed));
         shown.truncate(SHOWN_MAX - 1);
         shown.push_front(last);
     }
 
-    /// The time to give a directory for `agreed`, which counts as shown from now on.
+    /// The time to give a directory for `agreed`, which counts as shown from now on. With the same names as before it
+    /// gets its former time back, and otherwise the next step. `None` if the steps are used up.
     pub(super) fn next_time(
         &mut self,
         id: LocalId,
@@ -119,18 +133,26 @@ impl DirectoryNotes {
         self.notes.get(&id).is_some_and(|note| matches!(note.written, Some((_, None))))
     }
 
-    /// The daemon is about to change the entries of a directory, which has `shown` a time. `wall` gives the time of day.
+    /// Notes that the daemon is about to change the entries of a directory, which has `shown` a time. `wall` gives the
+    /// time of day.
     pub(super) fn write(
         &mut self,
-        (id, write): (LocalId, Write),
+        id: LocalId,
+        write: Write,
         shown: Option<Time>,
         now_ms: u64,
         wall: impl FnOnce() -> Time,
     ) {
         let DirectoryNote { written, unchanged, .. } = self.note(id, now_ms);
-        *unchanged =
-            if written.is_none() { shown } else { *unchanged }.filter(|_| write == Write::Version);
+        if write == Write::Names {
+            // With other names, the former time must not come back.
+            *unchanged = None;
+        } else if written.is_none() {
+            // Only before the first write is the time on the disk not the daemon's own.
+            *unchanged = shown;
+        }
         let from = match *written {
+            // The span of this pass is open already.
             Some((_, None)) => return,
             Some((from, Some(_))) => from,
             None => Time { secs: wall().secs.saturating_sub(COARSE_SECS), nanos: 0 },
@@ -139,9 +161,12 @@ impl DirectoryNotes {
         self.writing.push(id);
     }
 
-    /// The writes of this pass are done.
+    /// Closes the spans of this pass's writes, so that a later time on the disk counts as a user's.
     pub(super) fn end_writes(&mut self, wall: impl FnOnce() -> Time) {
-        let Some(wall) = (!self.writing.is_empty()).then(wall) else { return };
+        if self.writing.is_empty() {
+            return;
+        }
+        let wall = wall();
         for id in self.writing.drain(..) {
             if let Some((_, to)) = self.notes.get_mut(&id).and_then(|note| note.written.as_mut()) {
                 *to = Some(wall);
@@ -149,21 +174,24 @@ impl DirectoryNotes {
         }
     }
 
-    /// The log has changed the time of a directory, which was `former`.
+    /// Notes that the log has changed the time of a directory from `former`. The first such time is kept, since the
+    /// disk still has that.
     pub(super) fn changed_in_log(&mut self, id: LocalId, former: Time, now_ms: u64) {
         self.note(id, now_ms).former.get_or_insert(former);
     }
 
-    /// A directory gets the log's time, whatever it has.
+    /// Notes that a directory gets the log's time, whatever it has.
     pub(super) fn doubt(&mut self, id: LocalId, now_ms: u64) {
         self.note(id, now_ms).is_doubtful = true;
     }
 
+    /// Notes that a user may have changed the time of a directory.
     pub(super) fn edit(&mut self, id: LocalId, edit: Edit, now_ms: u64) {
         self.notes.entry(id).and_modify(|note| note.unchanged = None);
         let known = self.edited.entry(id).or_insert(edit);
         *known = edit.max(*known);
-        // A change of entries is about to be proposed, and takes the time along.
+        // A change of entries is about to be proposed, and takes the time along. A mere `touch` has no such change to
+        // wait for.
         let send_ms = if edit == Edit::Touched { now_ms } else { now_ms + DELAY_MS };
         self.send_ms = Some(self.send_ms.map_or(send_ms, |earlier| earlier.min(send_ms)));
     }
@@ -177,8 +205,10 @@ impl DirectoryNotes {
     }
 
     /// Decides whether the time of an edited directory is sent.
-    pub(super) fn sends(&mut self, (id, edit): (LocalId, Edit), disk: Time, agreed: Time) -> bool {
+    pub(super) fn sends(&mut self, id: LocalId, edit: Edit, disk: Time, agreed: Time) -> bool {
         let is_explained = self.notes.get(&id).is_some_and(|note| note.explains(disk));
+        // A touch may be the echo of the daemon's own write. A change of entries is surely a user's, so its time is
+        // sent even if the daemon wrote at the same moment.
         let sends = !stands_for(disk, agreed) && (edit == Edit::Entries || !is_explained);
         if sends {
             self.shows(id, disk, disk);
@@ -191,25 +221,25 @@ impl DirectoryNotes {
         self.sent.contains(&id)
     }
 
-    /// The proposal in flight is committed. Returns the directories whose time it had.
+    /// Notes that the proposal in flight is committed. Returns the directories whose time it had.
     pub(super) fn landed(&mut self) -> BTreeSet<LocalId> {
         std::mem::take(&mut self.sent)
     }
 
-    /// The proposal in flight failed, so its times are sent again.
+    /// Queues the times of a proposal that has failed again.
     pub(in crate::engine) fn send_again(&mut self, now_ms: u64) {
         for id in std::mem::take(&mut self.sent) {
             self.edit(id, Edit::Entries, now_ms);
         }
     }
 
-    /// Whether a user's time is not committed yet.
     /// The directories whose time may be missing in the log.
     pub(in crate::engine) fn owed(&self) -> impl Iterator<Item = LocalId> + '_ {
         let sent = self.sent.iter().filter(|id| !self.edited.contains_key(id));
         self.edited.keys().chain(sent).copied()
     }
 
+    /// Whether a user's time of a directory is not committed yet.
     pub(in crate::engine) fn is_owed(&self, id: LocalId) -> bool {
         self.edited.contains_key(&id) || self.sent.contains(&id)
     }
@@ -226,7 +256,8 @@ impl DirectoryNotes {
         self.due.len()
     }
 
-    /// Takes the first note, with its directory. A directory whose own time is still to be committed goes to the end.
+    /// Takes the first note, with its directory. A directory whose own time is still to be committed goes to the end
+    /// instead, because the log's older time would overwrite the user's.
     pub(super) fn take(&mut self, now_ms: u64) -> Option<(LocalId, DirectoryNote)> {
         let (_, id) = self.due.pop_front()?;
         if self.edited.contains_key(&id) || self.sent.contains(&id) {
@@ -251,7 +282,7 @@ mod tests {
 
     fn written(from: i64, to: i64) -> DirectoryNotes {
         let mut notes = DirectoryNotes::default();
-        notes.write((ID, Write::Names), None, 0, || time(from));
+        notes.write(ID, Write::Names, None, 0, || time(from));
         notes.end_writes(|| time(to));
         notes
     }
@@ -260,7 +291,7 @@ mod tests {
         #[test]
         fn the_daemons_own_time_is_replaced_and_never_sent(disk in 100..=110_i64, agreed in 1..90_i64) {
             let mut notes = written(100, 110);
-            prop_assert!(!notes.sends((ID, Edit::Touched), time(disk), time(agreed)));
+            prop_assert!(!notes.sends(ID, Edit::Touched, time(disk), time(agreed)));
             let (_, note) = notes.take(0).unwrap();
             prop_assert!(note.replaces(time(disk), time(agreed)));
         }
@@ -269,14 +300,14 @@ mod tests {
         fn a_later_time_is_never_set_back(disk in 111..200_i64, agreed in 1..=110_i64) {
             let (_, note) = written(100, 110).take(0).unwrap();
             prop_assert!(!note.replaces(time(disk), time(agreed)));
-            prop_assert!(written(100, 110).sends((ID, Edit::Touched), time(disk), time(agreed)));
+            prop_assert!(written(100, 110).sends(ID, Edit::Touched, time(disk), time(agreed)));
         }
     }
 
     #[test]
     fn a_time_in_flight_is_not_replaced() {
         let mut notes = written(100, 110);
-        assert!(notes.sends((ID, Edit::Entries), time(105), time(50)));
+        assert!(notes.sends(ID, Edit::Entries, time(105), time(50)));
         assert!(notes.take(0).is_none());
         notes.landed();
         assert!(notes.take(0).is_some());

@@ -2,8 +2,11 @@
 //!
 //! Placing a file changes the time of its directory, so that time cannot be compared like other attributes, and rows do
 //! not have it. Instead, a node sends the time of a directory after a user changed it, and sets the log's time again
-//! after its own writes. [`super::directory_notes`] tells the two apart, and [`pickbox_types::directory_time`] keeps a time from
-//! being shown twice.
+//! after its own writes. [`super::directory_notes`] (`disk.times`) tells the two apart: `edit` queues a time for
+//! sending, and `doubt` asks for the log's time to be set whatever the directory has.
+//!
+//! Programs that cache a listing compare times, so a directory must not show one time with two sets of names. It gets the
+//! log's time plus a tiny step instead, which *stands for* that time ([`pickbox_types::directory_time`]).
 
 use pickbox_fs::{Dir, FolderError, Found};
 use pickbox_types::directory_time::{presumably_shown, stands_for};
@@ -30,6 +33,8 @@ const LEFT_ENTRIES_MAX: usize = 256;
 const SETTLED_ROW: &str = "directory_times";
 
 impl Engine {
+    /// Whether the time of a directory is replicated. The top of the folder and the quarantine have no record in the
+    /// log.
     fn has_directory_time(&self, id: LocalId) -> bool {
         self.index.level() >= Level::RULES && !matches!(id, LocalId::ROOT | LocalId::QUARANTINE)
     }
@@ -57,12 +62,14 @@ impl Engine {
 
     /// Notes that the daemon is about to change the names in a directory.
     pub(in crate::engine) fn directory_written(&mut self, id: LocalId) {
+        // The directory is not just being emptied, so its time from before the removals is of no use any more.
         self.disk.former_times.take(id);
         self.note_write(id, Write::Names);
     }
 
-    /// The same if it only removes one.
+    /// Notes that the daemon is about to remove an entry from its directory `dir`.
     pub(in crate::engine) fn directory_loses_entry(&mut self, entry: &Placed, dir: &Dir) {
+        // A deleted directory stays only for ignored files, so only with ignore rules is its former time needed.
         if let Some(seen) = &entry.seen
             && !self.sightings.ignoring.is_empty()
         {
@@ -72,7 +79,8 @@ impl Engine {
         self.note_write(entry.parent, Write::Names);
     }
 
-    /// Gives a deleted directory that has to stay the time from before its entries were removed.
+    /// Gives a deleted directory that has to stay for its ignored files the time from before its entries were removed.
+    /// Otherwise the remains of an old release would look like the newest to `ls -t`.
     pub(in crate::engine) fn restore_former_time(&mut self, id: LocalId) {
         let Some(former) = self.disk.former_times.take(id) else { return };
         let restored = self.dir(id).and_then(|dir| {
@@ -87,11 +95,13 @@ impl Engine {
         }
     }
 
+    /// Notes that the daemon is about to write to a directory, so that the time this gives it is not sent.
     fn note_write(&mut self, id: LocalId, write: Write) {
         if !self.has_directory_time(id) {
             return;
         }
         let mut shown = None;
+        // The first write of a pass looks which step the directory has shown, so that it is not used for other names.
         if !self.disk.times.is_writing(id)
             && let Ok(Some(record)) = self.directory_record(id)
             && let Found::Present(stat) = self.look_at_directory(id)
@@ -101,10 +111,10 @@ impl Engine {
             shown = Some(stat.mtime);
         }
         let folder = &self.disk.folder;
-        self.disk.times.write((id, write), shown, self.clock.now_ms, || wall_time(folder));
+        self.disk.times.write(id, write, shown, self.clock.now_ms, || wall_time(folder));
     }
 
-    /// The same for all directories that change when a row becomes `row`.
+    /// Notes the daemon's writes to all directories that change when a row becomes `row`.
     pub(in crate::engine) fn row_written(
         &mut self,
         id: LocalId,
@@ -129,6 +139,7 @@ impl Engine {
             }
         }
         let stat = |row: &Placed| row.seen.as_ref().map(|seen| seen.stat);
+        // A directory that the daemon has just made has the time of its making, not the log's.
         if let Some(new) = stat(row).filter(|stat| stat.kind == Kind::Directory)
             && former.and_then(|former| stat(&former)).is_none_or(|old| !old.same_inode(&new))
         {
@@ -153,7 +164,9 @@ impl Engine {
         hint: Hint,
     ) -> Result<(), Fatal> {
         let is_event = hint.has(Hint::ATTRIBUTES.with(Hint::WROTE));
-        if self.index.level() < Level::RULES || !is_event && !hint.has(Hint::SCANNED) {
+        // Only an event that may have set the time, or a walk, tells something. Changes of entries are noted elsewhere.
+        let is_telling = is_event || hint.has(Hint::SCANNED);
+        if self.index.level() < Level::RULES || !is_telling {
             return Ok(());
         }
         let Some(id) = self.tables()?.at(parent, name)? else { return Ok(()) };
@@ -172,14 +185,22 @@ impl Engine {
                 times.edit(id, Edit::Touched, now_ms);
             }
         } else if is_event {
+            // A user may have set the time. The echo of the daemon's own call is sorted out before it is sent.
             times.edit(id, Edit::Touched, now_ms);
-        } else if let Some(stop) = times.settled_at.filter(|_| is_first_walk && stat.mtime > agreed)
+        } else if is_first_walk
+            && stat.mtime > agreed
+            && let Some(stop) = times.settled_at
         {
-            // A change of entries sets both times alike. The walk finds it by itself, unless they are ignored.
+            // The last run left all directories with the log's time, so a change since its stop is a user's. A change
+            // of entries sets both times alike, and the walk finds it by itself. If it does not, the entries are
+            // ignored ones, whose time is not sent. So with ignore rules, only a time that was set counts.
             if stat.ctime >= stop && (!has_rules || stat.mtime != stat.ctime) {
                 times.edit(id, Edit::Touched, now_ms);
             }
         } else if is_first_walk || stat.mtime < agreed {
+            // After a kill, a newer time may be that of an arriving file, which must not spread. An older one is simply
+            // behind. Both get the log's time. Which steps the killed run has shown is unknown, so some are skipped. A
+            // folder that is being adopted had no such run.
             if stat.mtime > agreed && self.lifecycle.adoption.is_none() {
                 times.shows(id, presumably_shown(agreed, stat.ctime), agreed);
             }
@@ -196,6 +217,7 @@ impl Engine {
     ) -> Result<(), Fatal> {
         for (file, former) in timed {
             if let Some(id) = self.row_of(*file)?
+                // A time that this node has sent is on its disk already.
                 && !(is_own && self.disk.times.is_sent(id))
             {
                 self.disk.times.changed_in_log(id, *former, self.clock.now_ms);
@@ -210,6 +232,7 @@ impl Engine {
 
     /// Whether times have to be proposed even without another change.
     pub(in crate::engine) fn has_directory_times_to_send(&self) -> bool {
+        // A flush does not wait for the delay.
         let is_flushed = self.clients.barriers.flushes.await_commit();
         self.disk.times.send_ms().is_some_and(|due_ms| is_flushed || due_ms <= self.clock.now_ms)
     }
@@ -220,11 +243,14 @@ impl Engine {
         is_made: impl Fn(LocalId) -> bool,
     ) -> Result<Option<(LocalId, Time)>, Fatal> {
         while let Some((id, edit)) = self.disk.times.next_edited() {
-            if !is_made(id) && self.file_of(id)?.is_none() || self.is_cut_row(id)? {
+            // A directory that the log lacks is queued again when it is proposed. In a service with cuts, only the cuts
+            // send changes.
+            let is_unknown_to_log = !is_made(id) && self.file_of(id)?.is_none();
+            if is_unknown_to_log || self.is_cut_row(id)? {
                 continue;
             }
             if self.row(id)?.map_or(Ok(None), |row| self.fence_around(&row))?.is_some() {
-                // The log would refuse it. The writer's time comes back instead.
+                // Another host is the writer of this directory, so the log would refuse the time. The writer's comes back.
                 self.disk.times.doubt(id, self.clock.now_ms);
                 continue;
             }
@@ -233,12 +259,13 @@ impl Engine {
                 // A directory that is closed to the daemon is reported as left out.
                 Found::Absent | Found::Unknown(FolderError::Blocked { .. }) => continue,
                 Found::Unknown(_) => {
+                    // It is tried again with a later draft; this loop would get the same directory at once.
                     self.directory_edited(id);
                     break;
                 }
             };
             let agreed = self.directory_record(id)?.map(|record| record.attributes.mtime);
-            if self.disk.times.sends((id, edit), stat.mtime, agreed.unwrap_or_default()) {
+            if self.disk.times.sends(id, edit, stat.mtime, agreed.unwrap_or_default()) {
                 return Ok(Some((id, stat.mtime)));
             }
         }
@@ -257,6 +284,7 @@ impl Engine {
 
     /// Sets all times at once if all files are placed, because a client waits for the folder.
     pub(in crate::engine) fn hurry_directory_times(&mut self) -> Result<(), Fatal> {
+        // Each further file would spoil the time again, and the client has to wait for those files anyway.
         if self.inbound.unplaced.since().is_some() {
             return Ok(());
         }
@@ -277,7 +305,9 @@ impl Engine {
             let Some((id, note)) = self.disk.times.take(self.clock.now_ms) else { continue };
             let Some(record) = self.directory_record(id)? else { continue };
             let agreed = record.attributes.mtime;
-            // RACE: a user's change between the two calls loses its time.
+            // A directory from before times were replicated has none to set, and one in a running service with cuts
+            // keeps the times that its programs give it.
+            // RACE: a user's change between reading the time and setting it loses its time.
             if agreed != Time::default()
                 && !self.is_cut_row(id)?
                 && let Ok(dir) = self.dir(id)
@@ -292,16 +322,19 @@ impl Engine {
         Ok(())
     }
 
-    /// When times have to be set or sent, in milliseconds of this run.
+    /// When times have to be set or sent, in milliseconds of this run. Work that cannot be done now has no deadline, or
+    /// the engine would spin.
     pub(super) fn directory_times_deadline(&self) -> Option<u64> {
         let may_send = self.outbound.in_flight.is_none() && self.may(Activity::Propose);
-        let set_ms = self.disk.times.due_ms().filter(|_| self.may_set_directory_times());
-        set_ms.into_iter().chain(self.disk.times.send_ms().filter(|_| may_send)).min()
+        let set_ms = if self.may_set_directory_times() { self.disk.times.due_ms() } else { None };
+        let send_ms = if may_send { self.disk.times.send_ms() } else { None };
+        set_ms.into_iter().chain(send_ms).min()
     }
 
     /// Sets all times before the node stops, so that the next run can take any other time for a user's.
     pub(in crate::engine) fn settle_directory_times(&mut self) -> Result<(), Fatal> {
         self.set_directory_times(u64::MAX, usize::MAX)?;
+        // That holds only if the first walk has seen all directories, and none is left with the daemon's time.
         if self.index.level() >= Level::RULES && self.has_scanned() && self.disk.times.len() == 0 {
             let secs = wall_time(&self.disk.folder).secs.saturating_sub(COARSE_SECS);
             self.set_meta(SETTLED_ROW, &secs.to_le_bytes())?;
@@ -315,6 +348,7 @@ impl Engine {
         // The row of 0.3.0 has no time.
         let secs = row.try_into().map_or(0, i64::from_le_bytes);
         self.disk.times.settled_at = Some(Time { secs, nanos: 0 });
+        // If this run is killed, the next one must not rely on it.
         self.drop_meta(SETTLED_ROW)
     }
 }

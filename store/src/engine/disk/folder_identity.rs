@@ -1,11 +1,11 @@
-//! Whether the folder is the one that placed describes (trap T20).
+//! Checks at the start that the folder is the one that the rows describe.
 //!
 //! A file that is missing from the folder counts as deleted by a user, so an empty mount point would delete every file
 //! on all nodes. Therefore the root directory has a mark, an extended attribute with cluster and node, and the index
 //! stores the inode of the root. Both are checked at each start. The device number is not: it changes over reboots.
 //!
 //! Another folder is refused, unless the operator accepts it with `--accept-folder`. An older state of the same folder
-//! (see [`super::stamp`]) needs no flag. Both are adopted as a former folder of this node: the rows of placed are
+//! (a restored snapshot, which [`super::stamp`] notices) needs no flag. Both are adopted as a former folder of this node: the rows are
 //! dropped, versions that the cluster knows are brought up to date, and missing files are placed again, never deleted.
 
 use pickbox_fs::Folder;
@@ -53,6 +53,8 @@ struct RootIdentity {
 }
 
 impl RootIdentity {
+    /// Whether this is the same directory. Inode numbers are used again, so the birth time counts too where both have
+    /// one.
     fn is(&self, stat: &Stat) -> bool {
         let none = Time::default();
         let born = self.btime == stat.btime || self.btime == none || stat.btime == none;
@@ -67,26 +69,31 @@ enum RootMark {
     Ours,
     /// The mark of another member number, met by a new index: most likely this node, before it was admitted anew.
     Former(u64),
+    /// The mark of another cluster or member, with its text.
     Other(String),
 }
 
-/// How the folder relates to the rows of placed.
+/// How the folder relates to the rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::engine) enum Standing {
-    /// Placed describes it.
+    /// The rows describe it.
     Known,
     /// This is the first run on it.
     First,
-    /// It went back in time, or is another folder that the operator has accepted: the rows of placed were dropped.
+    /// It went back in time, or is another folder that the operator has accepted: the rows were dropped.
     Anew,
     /// It disappeared during this run.
     Gone,
 }
 
+/// Compares the root directory with what the index has stored of it (`known`, which is `None` at the first start).
 fn judge(known: Option<RootIdentity>, mark: &RootMark, stat: &Stat) -> Result<(), FolderMismatch> {
     match (known, mark) {
+        // The folder belongs to another node.
         (_, RootMark::Other(text)) => Err(FolderMismatch::Foreign(text.clone())),
+        // A copy keeps the mark, but may lack files, and has none of the inodes that the rows name.
         (Some(known), RootMark::Ours) if !known.is(stat) => Err(FolderMismatch::Copied),
+        // This may be an empty mount point. A folder that could never take the mark is recognised by its inode alone.
         (Some(known), RootMark::None) if known.marked || !known.is(stat) => {
             Err(FolderMismatch::Unmarked)
         }
@@ -115,7 +122,7 @@ impl FolderOwner {
         let member = text.strip_prefix(&format!("pickbox 1 {} ", self.cluster));
         if text == self.mark() {
             RootMark::Ours
-        } else if let Some(number) = member.filter(|_| is_new) {
+        } else if is_new && let Some(number) = member {
             RootMark::Former(number.parse().unwrap_or_default())
         } else {
             RootMark::Other(text)
@@ -169,6 +176,8 @@ pub(in crate::engine) fn check(
         }
     };
     let former_member = if let RootMark::Former(number) = mark { Some(number) } else { None };
+    // An adoption decides about files that the rows do not describe. In a former folder of this node, old versions are
+    // brought up to date; other existing files follow the operator's policy.
     match standing {
         Standing::First if owner.former || former_member.is_some() => {
             // A node that is admitted anew by itself keeps its edits, whatever flag it first joined with.
@@ -182,10 +191,12 @@ pub(in crate::engine) fn check(
             adoption::note(index, Claim::ExistingFiles, options.existing_files, wall_time(folder))?;
         }
         Standing::Anew => {
+            // With the old rows, each file that this folder lacks would be deleted on all hosts.
             forget_placed(index)?;
             let claim = if known.is_some() { Claim::Former } else { Claim::ExistingFiles };
             adoption::note(index, claim, ExistingFilesPolicy::Merge, wall_time(folder))?;
         }
+        // An adoption of an earlier run may still await the operator's choice, which this start may bring.
         Standing::Known | Standing::Gone => adoption::decide(index, options.existing_files)?,
     }
     let marked = is_marked || is_marked_now(folder, &ours);
@@ -199,6 +210,7 @@ pub(in crate::engine) fn check(
     Ok(Checked { standing, mark: marked.then_some(ours), former_member })
 }
 
+/// Sets the mark, and returns whether the file system has taken it.
 fn is_marked_now(folder: &Folder, mark: &str) -> bool {
     // The index records durably that there is a mark, so the mark itself must survive a power outage.
     match folder.root().set_mark(mark).and_then(|()| folder.root().sync()) {
@@ -214,6 +226,7 @@ fn is_marked_now(folder: &Folder, mark: &str) -> bool {
 /// Drops every row of the folder. Rows in quarantine stay, because the quarantine lies beside the folder.
 fn forget_placed(index: &IndexDb) -> Result<(), Fatal> {
     let mut tables = Tables::of(index)?;
+    // Rows without a name cannot be reached from the root.
     let mut found = tables.nameless(usize::MAX)?;
     let mut stack = found.clone();
     stack.push(LocalId::ROOT);

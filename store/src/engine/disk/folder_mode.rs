@@ -1,6 +1,8 @@
-//! A new node closes its folder as far as an older member's is closed, before it places the first file (P11).
+//! A new node makes its folder as private as an older member's, before it places the first file.
 //!
-//! The folder itself has no record in the log, and its mode is the affair of each host from then on.
+//! Files that are readable by all may be protected only by the mode of the folder itself, which has no record in the
+//! log. Without this step, they would be open to every user of the new host. From then on the mode is each host's own
+//! affair.
 
 use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse};
 use crate::engine::disk::FolderMode;
@@ -35,7 +37,10 @@ impl Engine {
     /// Asks the older members until one answers.
     pub(super) fn folder_mode_tick(&mut self) -> Result<(), Fatal> {
         let FolderMode::Awaited { until_ms } = self.disk.mode else { return Ok(()) };
+        // Members are numbered in the order of their admission. Asking only older ones keeps two new nodes from waiting
+        // for each other.
         let older: Vec<_> = self.peers().into_iter().filter(|peer| *peer < self.me).collect();
+        // The time limit begins only when files could be placed, so that a long start does not use it up.
         if self.is_live() {
             let until_ms = until_ms.unwrap_or(self.clock.now_ms + ANSWER_MS);
             if older.is_empty() {
@@ -50,15 +55,17 @@ impl Engine {
         older.into_iter().try_for_each(|peer| self.ask_peer(peer, 0, PeerRequest::FolderMode))
     }
 
-    /// The answer to a new node; none while this one is new itself.
+    /// The answer to a new node; none while this one is new itself, since its folder may still be too open.
     pub(in crate::engine) fn own_folder_mode(&self) -> Option<PeerResponse> {
         let mode = self.disk.folder.root().stat_self().ok()?.mode;
         (self.disk.mode == FolderMode::Settled).then_some(PeerResponse::FolderMode { mode })
     }
 
-    /// An older member's folder has this mode.
+    /// Takes from group and others the rights to list and search that an older member's folder (`theirs`) denies them.
+    /// No right is ever added.
     pub(in crate::engine) fn close_folder_like(&mut self, theirs: u16) -> Result<(), Fatal> {
         if self.disk.mode == FolderMode::Settled {
+            // A late or second answer must not undo what the admin has set since.
             return Ok(());
         }
         let root = self.disk.folder.root();

@@ -1,4 +1,4 @@
-//! Rights of a group that a node without replicated owners cannot hand on (P11).
+//! Keeps a group's rights from going to other people when a node does not replicate owners (`--owners own`).
 //!
 //! Such a node gives a new file the group that the kernel would: that of the daemon, or that of a set-group-ID
 //! directory. Any other group is *foreign*: its rights would go to different people. So a foreign group counts as
@@ -16,8 +16,8 @@ use crate::placed::Seen;
 pub(super) const SET_GROUP_ID: u16 = 0o2000;
 
 impl Engine {
-    /// The rights of the owning group that go into the log, if they are not those of the mode. `listed` are its rights
-    /// by an access list.
+    /// The rights of the owning group that go into the log; `None` for those of the mode. `listed` are its rights by an
+    /// access list. For a foreign group they are reduced to those of everybody.
     pub(in crate::engine) fn group_rights(
         &self,
         dir: &Dir,
@@ -32,9 +32,13 @@ impl Engine {
             (known.stat.gid, known.stat.mode) == (stat.gid, stat.mode)
                 && known.attributes().mode >> 3 & RIGHTS == rights
         };
+        // With replicated owners, the group goes along with its rights.
         let travels = self.disk.owners.rule == OwnerRule::Keep
+            // The group may do no more than everybody.
             || rights & !others == 0
+            // The group is not foreign.
             || self.gives_group(dir, stat.gid)
+            // The log has these rights already, under this name or another.
             || known.is_some_and(is_agreed)
             || self.seen_elsewhere(stat).as_ref().is_some_and(is_agreed);
         if travels { listed } else { Some(rights & others) }
@@ -46,7 +50,8 @@ impl Engine {
         self.row(id).ok()??.seen.filter(|seen| seen.stat.same_inode(stat))
     }
 
-    /// The mode to set for a file to which another node gave this owner.
+    /// The mode to set for a file to which another node gave this owner, although this node cannot set it. The group
+    /// keeps rights beyond everybody's only if the file gets that very group here.
     pub(super) fn mode_without_owner(
         &mut self,
         mode: u16,
@@ -58,10 +63,11 @@ impl Engine {
             return Ok(mode);
         }
         let gid = self.disk.owners.accounts.owner_id(AccountKind::Group, &owner.group)?;
+        // A result of 0 means that this host lacks the group.
         Ok(if gid != 0 && self.gives_group(self.disk.folder.root(), gid) { mode } else { closed })
     }
 
-    /// Whether files that this daemon places in a directory may get this group.
+    /// Whether files that this daemon places in a directory may get this group. Staging has the daemon's own group.
     fn gives_group(&self, dir: &Dir, gid: u32) -> bool {
         self.disk.staging.stat_self().is_ok_and(|own| own.gid == gid)
             || dir.stat_self().is_ok_and(|dir| dir.mode & SET_GROUP_ID != 0 && dir.gid == gid)

@@ -1,6 +1,6 @@
 //! The times that directories had before the daemon began to empty them.
 //!
-//! One that stays for its ignored files gets that time back. Otherwise the remains of an old release would look like the
+//! A deleted directory that stays for its ignored files gets that time back. Otherwise the remains of an old release would look like the
 //! newest, and `ls -t` would prune a real one.
 //!
 //! That time may already be one of the deletion: it is replicated while the deletions are held, and a restart forgets the
@@ -21,6 +21,7 @@ const TOLERANCE_SECS: i64 = 2;
 /// What is known of a directory that is being emptied.
 #[derive(Debug)]
 pub(super) struct FormerTime {
+    /// Its time before the first removal.
     time: Time,
     /// When the newest of the removed entries had come.
     newest_entry: Time,
@@ -28,14 +29,15 @@ pub(super) struct FormerTime {
 }
 
 impl FormerTime {
-    /// The time for the directory, in which these entries are left.
+    /// The time for the directory, in which these entries are left. A former time that no entry explains is taken for
+    /// that of the deletion, and replaced by the newest entry's.
     pub(super) fn with(&self, left: impl Iterator<Item = Stat>) -> Time {
-        let newest = left.map(|it| born(&it)).fold(self.newest_entry, Time::max);
+        let newest = left.map(|entry| born(&entry)).fold(self.newest_entry, Time::max);
         if self.time.secs > newest.secs.saturating_add(TOLERANCE_SECS) { newest } else { self.time }
     }
 }
 
-/// Some file systems have no birth times.
+/// When an entry was made. The change time serves on file systems without birth times.
 fn born(stat: &Stat) -> Time {
     if stat.btime == Time::default() { stat.ctime } else { stat.btime }
 }
@@ -47,7 +49,8 @@ pub(in crate::engine) struct FormerTimes {
 }
 
 impl FormerTimes {
-    /// An entry is about to be removed from a directory, whose time `present` returns.
+    /// Notes that an entry is about to be removed from a directory, whose time `present` returns. Only the first
+    /// removal of a series asks for that, since each one changes it.
     pub(super) fn removing(
         &mut self,
         id: LocalId,
@@ -55,21 +58,22 @@ impl FormerTimes {
         now_ms: u64,
         present: impl FnOnce() -> Option<Time>,
     ) {
-        let is_recent = |it: &FormerTime| now_ms < it.last_removal_ms + PAUSE_MS;
+        let is_recent = |former: &FormerTime| now_ms < former.last_removal_ms + PAUSE_MS;
         if now_ms >= self.sweep_ms {
-            self.all.retain(|_, it| is_recent(it));
+            self.all.retain(|_, former| is_recent(former));
             self.sweep_ms = now_ms + PAUSE_MS;
         }
-        // A rename sets the change time, but so does the emptying of a directory.
+        // When the entry came into the directory. A rename sets the change time, so that is the best guess for a file.
+        // A subdirectory has just been emptied, which has set its change time too.
         let came = if entry.kind == Kind::Directory { born(entry) } else { entry.ctime };
         let known = self.all.remove(&id).filter(is_recent);
-        let newest_entry = known.as_ref().map_or(came, |it| it.newest_entry.max(came));
-        if let Some(time) = known.map(|it| it.time).or_else(present) {
+        let newest_entry = known.as_ref().map_or(came, |former| former.newest_entry.max(came));
+        if let Some(time) = known.map(|former| former.time).or_else(present) {
             self.all.insert(id, FormerTime { time, newest_entry, last_removal_ms: now_ms });
         }
     }
 
-    /// A directory is not being emptied any more.
+    /// Takes what is known of a directory that is not being emptied any more.
     pub(super) fn take(&mut self, id: LocalId) -> Option<FormerTime> {
         self.all.remove(&id)
     }

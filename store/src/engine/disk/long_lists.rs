@@ -17,14 +17,17 @@ use crate::placed::{LocalId, Placed, Seen};
 /// Files that STATUS names.
 const NAMED_MAX: usize = 8;
 
-/// The properties for a new version of a file whose lists are too long for the log: `wanted`, with these lists. `None`
-/// for any other file.
+/// The properties for a new version of a file whose lists are too long for the log: `wanted`, with the lists that the
+/// present file (`seen`) has on the disk. Otherwise the placeholder would replace the only copy of them. `None` for any
+/// other file.
 pub(in crate::engine) fn with_long_lists(
-    (dir, name): (&Dir, &Name),
+    dir: &Dir,
+    name: &Name,
     seen: &Seen,
     record: &Record,
     wanted: &Properties,
 ) -> Result<Option<Properties>, FolderError> {
+    // The lists of a file do not carry over to a directory or a symlink that replaces it, nor the other way round.
     let is_same_kind = matches!(
         (&seen.body, &record.body),
         (Some(Body::File { .. }), Body::File { .. }) | (Some(Body::Directory), Body::Directory)
@@ -33,7 +36,7 @@ pub(in crate::engine) fn with_long_lists(
         return Ok(None);
     }
     let (found, _) = dir.user_attributes(name, &seen.stat)?;
-    // The log has no rights for the owning group of such a file.
+    // The log has no rights for the owning group of such a file, so it keeps those that it has here.
     let group = found.kept.group.unwrap_or(seen.stat.mode >> 3);
     let mode = with_group(record.attributes.mode, group);
     Ok(Some(Properties { mode, lists: Some(found.lists), ..wanted.clone() }))
@@ -76,6 +79,7 @@ impl Engine {
                         break;
                     }
                 }
+                // The lists were shortened, or the file is gone or ignored.
                 _ => self.forget_long_lists(id),
             }
         }

@@ -1,4 +1,4 @@
-//! The engine's own looks at the disk. Each has one of three answers ([`Found`]).
+//! The engine's own looks at the disk. Each has one of three answers ([`Found`]): present, absent or unknown.
 //!
 //! An unknown answer keeps the work pending, and never lets anything be sent, removed or vouched for.
 
@@ -16,7 +16,8 @@ impl Engine {
         self.dir(parent).and_then(|dir| dir.stat(name)).into()
     }
 
-    /// Looks for the inode of a row at its name. It is absent also if another one is there.
+    /// Looks for the file of a row at its name. If another inode is there, the file counts as absent: the row says
+    /// nothing about that one.
     pub(in crate::engine) fn look_for(&mut self, row: &Placed) -> Found {
         let Some(seen) = &row.seen else { return Found::Absent };
         match self.look(row.parent, &row.name) {

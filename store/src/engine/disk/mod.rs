@@ -1,8 +1,38 @@
 //! The folder and the state directory on this host's disk.
 //!
-//! [`folder_identity`] checks at the start that the folder is the one of the last run, and [`stamp`] that it is no older.
-//! [`space`] has the limits of free space, [`state_dir`] the directories of the store, [`owners`] and `access_lists`
-//! the accounts of this host.
+//! Which folder this is:
+//!
+//! - `folder_identity` checks at the start that it is the one of the last run.
+//! - `stamp` checks that it has not gone back in time.
+//! - `root` stops replication while it is gone.
+//! - `folder_mode` makes a new node's folder as private as the others'.
+//!
+//! Its directories:
+//!
+//! - `state_dir` has those of the store: staging, quarantine and history.
+//! - `directories` keeps those of the rows open.
+//! - `looks` examines entries, with "unknown" as a third answer.
+//! - `swapped` notices a rename that moved the wrong file.
+//! - `directory_times` replicates their modification times.
+//! - `directory_notes` tells a user's time from the daemon's.
+//! - `former_times` remembers the time of a directory that is being emptied.
+//!
+//! Owners and access lists:
+//!
+//! - `attributes` translates between the log's names and this host's numbers.
+//! - `owners` follows the accounts of this host.
+//! - `foreign_group` limits a group's rights where owners are not replicated.
+//! - `access_lists` translates ACLs.
+//! - `access_list_scan` has the state of the one-time scan for them.
+//! - `long_lists` keeps those that are too long for the log.
+//! - `unnamed_rows` holds files back until the name service has answered.
+//! - `account_waits` lists their rows by look-up.
+//!
+//! Space and time:
+//!
+//! - `space` has the limits of free space.
+//! - `shortage` pauses the engine below them.
+//! - `tick` does the timer work.
 
 pub(super) mod access_list_scan;
 mod access_lists;
@@ -51,29 +81,36 @@ use crate::placed::LocalId;
 #[derive(Debug)]
 pub(super) struct DiskState {
     pub(super) folder: Folder,
+    /// Where new files are made before they are renamed into the folder.
     pub(super) staging: Dir,
+    /// Where files wait that the daemon has moved out of the folder.
     pub(super) quarantine: Dir,
     pub(super) state: StateDir,
     pub(super) space: Space,
     pub(super) history: Arc<HistoryStore>,
     /// Open directories, by their rows.
     pub(super) dirs: HashMap<LocalId, Arc<Dir>>,
+    /// Whether the rows describe this folder, and whether it is still there.
     pub(super) standing: Standing,
+    /// The directories whose modification time has to be sent or set.
     pub(super) times: DirectoryNotes,
     former_times: FormerTimes,
     /// The mark on the folder, if the file system keeps one.
     mark: Option<String>,
     pub(super) owners: Owners,
+    /// The rows that wait for the name service.
     pub(super) unnamed: UnnamedRows,
     /// Rows whose access lists were too long for the log when they were last compared.
     long_lists: BTreeSet<LocalId>,
+    /// How far the one-time scan for access lists is.
     pub(super) lists_read: AccessListScan,
     /// The level for which `lists_read` holds.
     lists_level: Level,
     mode: FolderMode,
 }
 
-/// Whether the mode of the folder itself is settled: see [`folder_mode`].
+/// Whether a new node has made its folder as private as an older member's. Files must not be placed before, or users
+/// could read them who cannot on the other hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FolderMode {
     /// Nothing is placed until a member answers, or until this time, which is set once files could be placed.
@@ -94,7 +131,8 @@ pub(super) struct Directories {
 impl DiskState {
     pub(super) fn new(
         directories: Directories,
-        (standing, mark): (Standing, Option<String>),
+        standing: Standing,
+        mark: Option<String>,
         owners: Owners,
         index: &IndexDb,
     ) -> Result<Self, Fatal> {

@@ -1,13 +1,22 @@
 //! Owners of files, as names in the log and as numbers on this disk.
 //!
-//! A row stores the owner in the words of the log, together with the numbers that the file had on the disk at that
-//! time. While the numbers stay the same, the words stay too: the meaning of a name on this host may change, the file
-//! system may have no owners, or the daemon may lack the right to set them, and none of that is an edit. Other numbers
-//! are an edit, unless they stand for the same account.
+//! Hosts number their accounts differently. A row stores the owner in the *words* of the log (its name, and its number on
+//! the host that made the change), together with the numbers that the file had on this disk at that time. While the
+//! numbers stay the same, the words stay too: the meaning of a name on this host may change, the file system may have no
+//! owners, or the daemon may lack the right to set them, and none of that is an edit. Other numbers are an edit, unless
+//! they stand for the same account.
 //!
-//! The files follow the accounts of the host. The `census` counts the accounts that the rows use, `review` looks them up,
-//! and `correcting` works through the `backlog` of files that have wrong numbers. `stand_ins` keeps a correction from
-//! being taken for an edit, `lending` chooses the numbers for missing accounts, and `reports` tells people and waits.
+//! When the accounts of the host change, the daemon *corrects* the numbers of their files, and sends nothing.
+//!
+//! - `census` counts the accounts that the rows use.
+//! - `verdicts` has the result of the last look-up for each, and schedules the next.
+//! - `review` makes the look-ups, and judges whether files have wrong numbers.
+//! - `backlog` has the rows that are still to be corrected.
+//! - `correcting` changes their owners and ACLs.
+//! - `stand_ins` keeps a correction from being taken for an edit, also after a crash.
+//! - `lending` chooses the numbers for missing accounts.
+//! - `inheriting` keeps such a number from being sent when it turns up on another file.
+//! - `reports` tells people and waiting clients.
 
 mod backlog;
 pub(in crate::engine) mod census;
@@ -37,7 +46,7 @@ use crate::placed::Seen;
 pub(in crate::engine) struct Owners {
     pub(in crate::engine) rule: OwnerRule,
     pub(in crate::engine) accounts: Accounts,
-    /// The accounts that this host is not meant to have.
+    /// The accounts that this host is not meant to have, by the setting `missing-account`. Their absence is no problem.
     pub(in crate::engine) declared: Vec<MissingAccount>,
     /// `None` until the rows are counted, and where the numbers of accounts cannot change.
     census: Option<Census>,
@@ -66,11 +75,15 @@ impl Owners {
         }
     }
 
-    /// The row of a file that was examined. It keeps the words for the owner that it had `before`, if the numbers are
-    /// the same. Names that the name service has not told yet get a placeholder.
+    /// What a row stores about a file that was examined. It keeps the words for the owner that it had `before`, if the
+    /// numbers are the same. Names that the name service has not told yet get a placeholder.
     pub(super) fn seen(&mut self, stat: Stat, body: Option<Body>, before: Option<&Seen>) -> Seen {
         let owner = match (self.rule, before) {
+            // This daemon cannot give files away. Sending its own user would take them from their owners on other
+            // hosts.
             (OwnerRule::Own, _) => None,
+            // Translating the numbers again would turn a change of this host's accounts into an edit. Only a
+            // placeholder has to be looked up again.
             (OwnerRule::Keep, Some(before))
                 if before.stat.ids() == stat.ids() && !before.lacks_owner_names() =>
             {
@@ -86,8 +99,8 @@ impl Owners {
         Seen { stat, body, owner, xattrs, unsupported }
     }
 
-    /// `described`, with the user and the group from `before` for which the numbers still stand. So `chgrp` does not send
-    /// root in place of a missing user.
+    /// `described`, the owner that the numbers `ids` translate to now, with the user and the group from `before` for
+    /// which the numbers still stand. So `chgrp` does not send root in place of a missing user.
     pub(super) fn with_former_words(
         &self,
         mut described: Owner,
@@ -95,6 +108,7 @@ impl Owners {
         before: Option<&Seen>,
     ) -> Owner {
         let Some(Seen { stat, owner: Some(former), .. }) = before else { return described };
+        // Where the numbers of accounts cannot change, none stands in for another account.
         if described == *former || !self.accounts.may_change() {
             return described;
         }
@@ -102,16 +116,19 @@ impl Owners {
         for kind in AccountKind::ALL {
             let account = former.get(kind);
             if account.is_unnamed() {
+                // The former name was only a placeholder, which must not be kept.
                 is_edit = true;
             } else if account.principal() != described.get(kind).principal() {
                 if self.stand_ins.is_same_owner(kind, account, stat.ids().get(kind), ids.get(kind))
                 {
+                    // The number is unchanged, or the daemon itself has corrected it.
                     described.set(kind, account.clone());
                 } else {
                     is_edit = true;
                 }
             }
         }
+        // For the same accounts, `described` may still differ by having this host's numbers. That must not be sent.
         if is_edit { described } else { former.clone() }
     }
 }

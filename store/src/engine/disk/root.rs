@@ -1,4 +1,5 @@
-//! What happens when the folder is gone.
+//! Stops replication while the folder is gone, and keeps the *mark* on it: the extended attribute by which a start
+//! recognises the folder of this node.
 
 use pickbox_fs::Whereabouts;
 
@@ -14,7 +15,7 @@ impl Engine {
     }
 
     /// Whether the folder's path leads to the directory that this node works on. The watcher checks that only every few
-    /// seconds, which is too late for a promise.
+    /// seconds, which is too late for an answer that vouches for its files.
     pub(in crate::engine) fn is_folder_at_its_path(&self) -> bool {
         self.disk.folder.whereabouts() == Whereabouts::Here
     }
@@ -23,8 +24,9 @@ impl Engine {
     /// restores a backup. Without it the next start refuses the folder.
     pub(in crate::engine) fn keep_mark(&self) {
         let root = self.disk.folder.root();
-        let mark = self.disk.mark.as_deref();
-        if let Some(mark) = mark.filter(|_| self.disk.standing != Standing::Gone)
+        if let Some(mark) = self.disk.mark.as_deref()
+            // While the folder is gone, the daemon changes nothing in it.
+            && self.disk.standing != Standing::Gone
             // If the read fails, the next checkpoint tries again.
             && root.mark().is_ok_and(|found| found.as_deref() != Some(mark))
         {
@@ -40,7 +42,7 @@ impl Engine {
         if self.disk.standing == Standing::Gone {
             log::warn!("event=root_back action=\"the folder is rescanned\"");
             self.disk.standing = Standing::Known;
-            // No deletion is weighed before that walk is over.
+            // The mass-deletion check waits for the end of that walk, so that it judges all missing files together.
             self.deletions.held.walk_started();
         }
     }

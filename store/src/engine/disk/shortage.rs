@@ -1,4 +1,9 @@
-//! The engine pauses while the disk is full; the limits are in [`crate::engine::disk::space`].
+//! Pauses the engine while the disk is full, because the index cannot be used any more after a failed write. The limits
+//! are in [`crate::engine::disk::space`].
+//!
+//! A node that is short of space is *stalled*, and only answers requests. The exception is the writer of a service,
+//! which would lose its lock with changes unsent. It goes on *on its reserve*: with space that its journal took
+//! beforehand, and with the index's changes in memory.
 
 use pickbox_types::node_status::DiskSpace;
 use pickbox_types::requests::Answer;
@@ -14,7 +19,8 @@ impl Engine {
     /// Whether the disk is too full to write to it. Asks the file system, which takes about a microsecond.
     pub fn is_short_of_space(&mut self) -> bool {
         let free = self.room();
-        // Each call retries the writes that the disk refused.
+        // The disk also counts as full while it refuses the journal's notes, or the small contents that no longer fit
+        // into memory. Each call retries those writes.
         let short = self.disk.space.is_too_little(free)
             || self.rows.write_notes().is_err()
             || !self.is_journal_written()
@@ -23,6 +29,7 @@ impl Engine {
             let Room { bytes, files } = free;
             if short {
                 self.metrics.counters.space_shortages += 1;
+                // Deleting old versions may make room.
                 self.disk.history.request_trim();
                 log::error!(
                     "event=disk_full free_bytes={bytes} free_inodes={files} action=\"waiting for space\""
@@ -35,8 +42,10 @@ impl Engine {
             }
         }
         self.disk.space.update(free, short);
+        // While the disk is full, changed pages of the index stay in memory.
         self.index.spare_disk(short);
         let is_writer = self.has_turn_to_finish();
+        // The reserve has to be taken while there is space.
         if is_writer && !short {
             self.rows.keep_reserve();
         }
@@ -44,18 +53,21 @@ impl Engine {
         short
     }
 
-    /// The same, unless the node is on its reserve: whether it takes no events but requests.
+    /// Checks the free space, and returns whether the node is short of it and not on its reserve. It then takes no
+    /// events but requests.
     pub fn has_to_stall(&mut self) -> bool {
         self.is_short_of_space();
         self.is_stalled()
     }
 
-    /// That answer, as of the last check.
+    /// Whether the node was short of space and not on its reserve at the last check.
     #[must_use]
     pub fn is_stalled(&self) -> bool {
         self.waits_for_space() && !self.disk.space.is_on_reserve
     }
 
+    /// Whether the writer of a service can go on without new blocks. It needs a completed start, room in the journal,
+    /// and that neither the index's pages nor arriving contents have reached their bounds in memory.
     fn has_reserve(&mut self) -> bool {
         self.is_live()
             && self.rows.write_notes().is_ok()
@@ -63,6 +75,7 @@ impl Engine {
             && self.inbound.incoming.total < RESERVE_INCOMING_BYTES
     }
 
+    /// The free space of the folder's file system, or of the index's if that has less.
     fn room(&self) -> Room {
         // If the file system does not tell, a failed write will.
         let space = folder::Space::of(&self.disk.staging).ok();
@@ -100,7 +113,7 @@ impl Engine {
         (total > 0).then_some(DiskSpace { free_bytes: free, total_bytes: total })
     }
 
-    /// Whether all notes are written to the journal.
+    /// Whether all changes of rows are written to the journal.
     #[must_use]
     pub fn is_journal_written(&self) -> bool {
         self.rows.are_notes_written()
@@ -111,7 +124,7 @@ impl Engine {
         self.disk.space.trouble()
     }
 
-    /// Refuses the writes of clients that are not proposed yet.
+    /// Refuses the writes of clients that are not proposed yet, since they would wait for as long as the disk is full.
     pub(in crate::engine) fn refuse_writes_without_space(&mut self) {
         for write in self.outbound.api_writes.take_all() {
             self.end_write(write, Answer::NoSpace);

@@ -1,4 +1,4 @@
-//! Free space on the disk, and the limits below which the engine pauses (trap T21).
+//! Free space on the disk, and the limits below which the engine pauses.
 //!
 //! After a failed write the index cannot be used any more (docs/internals/decisions/disk.md). So below [`LOW`] the engine
 //! applies, places, proposes and examines nothing, until there is [`ENOUGH`] again. Meanwhile the log continues and
@@ -24,6 +24,7 @@ const LOW: Room = Room { bytes: 16 * 1024 * 1024, files: 256 };
 /// The engine continues when this much is free. It is more than [`LOW`], so that single files do not switch it back and
 /// forth.
 const ENOUGH: Room = Room { bytes: 2 * LOW.bytes, files: 2 * LOW.files };
+// Staging and the history leave more than this free, so they cannot keep the engine paused by themselves.
 const _: () = assert!(ENOUGH.bytes < LEFT_BYTES);
 const _: () = assert!(ENOUGH.bytes < KEPT_FREE.bytes && ENOUGH.files < KEPT_FREE.objects);
 /// Log lines about errors of the disk in one window.
@@ -34,6 +35,7 @@ const WINDOW_MS: u64 = 60_000;
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Space {
     short: bool,
+    /// Whether the node is short of space, and goes on as the writer of a service.
     pub(super) is_on_reserve: bool,
     free: Option<Room>,
     pub(super) log_limiter: ErrorLimiter,
@@ -66,7 +68,10 @@ impl Space {
 
     /// The line of STATUS while the engine pauses.
     pub(super) fn trouble(&self) -> Option<String> {
-        let Room { bytes, files } = self.free.filter(|_| self.short)?;
+        if !self.short {
+            return None;
+        }
+        let Room { bytes, files } = self.free?;
         let what = if files < ENOUGH.files {
             format!("has no inodes for new files ({files} are free, {} are needed)", ENOUGH.files)
         } else {

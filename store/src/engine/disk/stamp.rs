@@ -1,6 +1,7 @@
 //! Notices that the folder's file system went back in time while the state did not.
 //!
-//! A snapshot keeps the folder's mark, inode and birth time. So an empty file on the same file system, `stamp.NUMBER`,
+//! Otherwise the old files of a restored snapshot would be sent as edits, and the missing ones as deletions. A snapshot
+//! keeps all that identifies the folder. So an empty file on the same file system, the *stamp* `stamp.NUMBER`,
 //! gets a higher number at each start, checkpoint and stop, and the index stores that number. The rename is synced
 //! before the index is, so no power outage leaves the file behind the index.
 //!
@@ -44,15 +45,18 @@ impl StampNote {
 
     /// Whether a directory with these stamps is from before this note.
     fn is_later_than(&self, directory: &Stat, found: &[Stamp]) -> bool {
+        // A higher number is normal: the last run may have ended before the index had its note.
         if found.iter().any(|stamp| stamp.number >= self.stamp.number) {
             return false;
         }
-        // Without a birth time, a new file may look like the one whose inode number it got.
+        // The very same file under an older name proves a snapshot, since a tool would have made a new file. But
+        // without a birth time, a new file may look like the one whose inode number it got.
         let has_former_name = self.stamp.file.btime != Time::default()
             && found.iter().any(|stamp| stamp.file.same_inode(&self.stamp.file));
-        // This also covers a snapshot from before the file was made.
-        has_former_name
-            || directory.same_inode(&self.directory) && directory.ctime < self.directory.ctime
+        // No tool can set a change time back. This also covers a snapshot from before the file was made.
+        let is_directory_older =
+            directory.same_inode(&self.directory) && directory.ctime < self.directory.ctime;
+        has_former_name || is_directory_older
     }
 }
 
@@ -60,6 +64,7 @@ fn name_of(number: u64) -> Name {
     Name::made(format!("{PREFIX}{number}"))
 }
 
+/// The number of a stamp. Other spellings, such as `stamp.01`, are no stamps: the file is later found by its number.
 fn number_of(name: &Name) -> Option<u64> {
     let number = str::from_utf8(name.as_bytes()).ok()?.strip_prefix(PREFIX)?.parse().ok()?;
     (name_of(number) == *name).then_some(number)
@@ -78,10 +83,12 @@ fn advance(dir: &Dir, at_least: u64) -> Result<StampNote, FolderError> {
     let mut found = stamps_in(dir)?;
     let last = found.pop();
     let number = last.map_or(at_least, |last| at_least.max(last.number.saturating_add(1)));
+    // A rename keeps the inode, by which a snapshot is recognised.
     match last {
         Some(last) => dir.rename_no_replace(&name_of(last.number), dir, &name_of(number))?,
         None => drop(dir.create_new(&name_of(number))?),
     }
+    // Further stamps come from a restored backup.
     found.iter().try_for_each(|other| dir.unlink(&name_of(other.number)))?;
     dir.sync()?;
     let stamp = Stamp { number, file: dir.stat(&name_of(number))? };
@@ -110,7 +117,8 @@ impl Engine {
 
     /// Sets the present state of the file system apart from all earlier ones; durable with the next checkpoint.
     pub(in crate::engine) fn advance_stamp(&mut self) -> Result<(), Fatal> {
-        let next = StampNote::load(&self.index)?.map_or(0, |it| it.stamp.number.saturating_add(1));
+        let next =
+            StampNote::load(&self.index)?.map_or(0, |note| note.stamp.number.saturating_add(1));
         // The clock only keeps a new state from using the numbers of a former one again.
         let at_least = next.max(self.wall_now_ms());
         match self.disk.state.work_dir().and_then(|dir| advance(&dir, at_least)) {
@@ -118,6 +126,7 @@ impl Engine {
                 self.set_meta(STAMP_ROW, &postcard::to_allocvec(&note).map_err(|_| Fatal::Encode)?)
             }
             Err(error) => {
+                // The index keeps its former note, so it is not ahead of the disk.
                 log::warn!("event=stamp_failed error=\"{error}\"");
                 Ok(())
             }

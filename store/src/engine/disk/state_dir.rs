@@ -34,7 +34,7 @@ const PROBE: &str = "t.probe";
 pub struct StateDir {
     root: Folder,
     path: PathBuf,
-    /// Where [`NEAR`] lies, if not here.
+    /// The directory on the folder's mount that has [`NEAR`], and its path; `None` if the state directory has them.
     near: Option<(Dir, PathBuf)>,
     /// Whether the history's directory was missing at this start.
     has_new_history: bool,
@@ -50,6 +50,7 @@ pub(in crate::engine) fn names_in(dir: &Dir) -> Result<Vec<Name>, Fatal> {
 pub(in crate::engine) fn files_called(root: &Dir, prefix: &str) -> Result<Vec<Name>, FolderError> {
     let names = root.list()?.map(|entry| entry.map(|entry| entry.name));
     let is_meant = |name: &Name| name.as_bytes().starts_with(prefix.as_bytes());
+    // An error is kept, so that the listing fails instead of seeming shorter.
     names.filter(|name| name.as_ref().map_or(true, is_meant)).collect()
 }
 
@@ -110,6 +111,7 @@ impl StateDir {
             for former in places.iter().filter_map(|place| existing((*place)?, name)) {
                 if !former.stat_self()?.same_inode(&target.stat_self()?) && bring(&former, &target)?
                 {
+                    // A history that was only moved is not lost.
                     self.has_new_history &= name != HISTORY;
                 }
             }
@@ -150,7 +152,8 @@ impl StateDir {
         }
     }
 
-    /// Its part in the work directory or in the folder, if it has one, and the path of that.
+    /// The directory in the work directory or in the folder that has staging and quarantine, with its path. `None` if
+    /// they are in the state directory.
     #[must_use]
     pub fn near(&self) -> Option<(&Dir, &Path)> {
         self.near.as_ref().map(|(near, path)| (near, path.as_path()))
@@ -161,23 +164,24 @@ impl StateDir {
     /// # Errors
     /// When it cannot be read.
     pub fn history(&self) -> Result<HistoryStore, FolderError> {
+        // Only below `/etc` is the history apart from the other directories.
         let apart = self.near.as_ref().filter(|(_, path)| !is_near(HISTORY, path));
         let near = apart.map(|(near, _)| near.reopen()).transpose()?;
         HistoryStore::open_with(self.child(HISTORY)?, near)
     }
 
-    /// The directory that has its part on the folder's file system.
+    /// The directory that has staging and quarantine, and so is on the folder's file system.
     pub(in crate::engine) fn work_dir(&self) -> Result<Dir, FolderError> {
         self.near.as_ref().map_or_else(|| self.dir(), |(near, _)| near.reopen())
     }
 
-    /// Whether all of it is known to be on one file system with the folder.
+    /// Whether the whole state directory is known to be on one file system with the folder.
     pub(in crate::engine) fn shares_file_system(&self) -> bool {
         self.near.is_none()
     }
 
-    /// Whether neither of this and the folder contains the other, whatever their paths are: the store's files must not
-    /// be replicated as user files.
+    /// Whether neither the state directory nor the folder contains the other, whatever their paths are: the store's
+    /// files must not be replicated as user files.
     ///
     /// # Errors
     /// When the disk fails.
@@ -209,7 +213,8 @@ impl StateDir {
     }
 }
 
-/// Whether this directory of the state is kept in a folder at `place` that rename(2) cannot reach.
+/// Whether the directory `name` belongs into `place`, on the folder's mount, when the state directory is on another.
+/// The history never goes below `/etc`, since it has old private keys.
 fn is_near(name: &str, place: &Path) -> bool {
     match name {
         HISTORY => !place.starts_with("/etc"),
@@ -217,10 +222,12 @@ fn is_near(name: &str, place: &Path) -> bool {
     }
 }
 
-/// Whether files can be renamed and exchanged between two directories.
+/// Whether files can be renamed and exchanged between two directories. It is tried, because a bind mount of the same
+/// file system has the same device number and still refuses.
 fn reaches(staging: &Dir, folder: &Dir) -> Result<bool, FolderError> {
     let here = Name::made(PROBE.into());
     let there = Name::made(format!("{OWN}.probe"));
+    // A crash may have left the probes of an earlier start.
     for (dir, name) in [(staging, &here), (folder, &there)] {
         match dir.unlink(name) {
             Ok(()) | Err(FolderError::Absent(_)) => {}
@@ -246,6 +253,7 @@ fn existing(parent: &Dir, name: &str) -> Option<Dir> {
     parent.open_dir(&Name::made(name.into())).ok()
 }
 
+/// Opens a directory, and creates it if it is missing. It is private, since it holds the files of all users.
 fn made(parent: &Dir, name: &str) -> Result<Dir, FolderError> {
     let name = Name::new(name).map_err(|_| FolderError::Absent(RelPath::root()))?;
     match parent.mkdir(&name, 0o700) {
@@ -264,6 +272,7 @@ fn bring(from: &Dir, to: &Dir) -> Result<bool, FolderError> {
         if from.rename_no_replace(&name, to, &name).is_ok() {
             continue;
         }
+        // The target is on another mount, or an interrupted call has made the name there already.
         let stat = from.stat(&name)?;
         let mode = stat.masked_mode();
         let mtime = stat.mtime;
@@ -285,6 +294,7 @@ fn bring(from: &Dir, to: &Dir) -> Result<bool, FolderError> {
                 or_there(to.symlink(&name, &target))?;
             }
             Kind::File => {
+                // The copy gets its name only when it is complete, so a file of that name needs no replacing.
                 let part = Name::made("t.brought".into());
                 or_absent(to.unlink(&part))?;
                 copy(from, &name, to, &part)?;
@@ -295,6 +305,7 @@ fn bring(from: &Dir, to: &Dir) -> Result<bool, FolderError> {
             // Pipes and sockets have no content to keep.
             Kind::Special => {}
         }
+        // The original goes only when its copy would survive a power outage.
         to.sync()?;
         from.unlink(&name)?;
     }

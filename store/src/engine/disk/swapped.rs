@@ -22,12 +22,14 @@ pub(in crate::engine) enum Moved {
     Unknown(FolderError),
 }
 
-/// Checks what was renamed to `now`, and moves it back if it is not the directory of the row, or a directory in place
-/// of its file. One file in place of another is an edit and stays.
+/// Checks the entry that the daemon has just renamed from the row's name in `from` to `now` in `to`. It is moved back
+/// if it is not the directory of the row, or is a directory in place of its file. One file in place of another is an
+/// edit and stays.
 pub(in crate::engine) fn verify_rename(to: &Dir, now: &Name, from: &Dir, row: &Placed) -> Moved {
     let Some(seen) = &row.seen else { return Moved::Expected };
     let stat = match to.look(now) {
         Found::Present(stat) => stat,
+        // It may be the wrong entry, so the rename is undone if that is possible.
         Found::Unknown(error) if to.rename_no_replace(now, from, &row.name).is_ok() => {
             return Moved::Unknown(error);
         }

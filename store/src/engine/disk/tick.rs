@@ -5,18 +5,20 @@ use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 
 impl Engine {
+    /// Repeats look-ups of accounts, asks for the mode of a new node's folder, and goes on with the scan for ACLs.
     pub(in crate::engine) fn disk_tick(&mut self) -> Result<(), Fatal> {
         self.unnamed_rows_tick()?;
         self.folder_mode_tick()?;
         self.lists_tick()
     }
 
+    /// When the engine has to wake for the disk, in milliseconds of this run.
     pub(in crate::engine) fn disk_deadline(&self) -> Option<u64> {
+        // Replies of the name service wake nobody, so they are polled.
         let awaits_accounts =
             self.disk.owners.accounts.awaits_replies() || !self.disk.unnamed.is_empty();
-        self.next_tick(
-            awaits_accounts || self.reads_lists() || self.disk.mode != FolderMode::Settled,
-        )
-        .or(self.directory_times_deadline())
+        let needs_tick =
+            awaits_accounts || self.reads_lists() || self.disk.mode != FolderMode::Settled;
+        self.next_tick(needs_tick).or(self.directory_times_deadline())
     }
 }

@@ -1,5 +1,8 @@
 //! Local files that cannot be sent yet, because the names of their owner or of the accounts in their ACL are unknown.
 //!
+//! Sent without its name, the number would be taken for that of an account that has none, and other hosts would give the
+//! file to the wrong account.
+//!
 //! The row of such a file has a placeholder in place of the name ([`Seen::lacks_names`]), so the wait survives a
 //! restart. The row counts as unread: it is not sent, and nothing is placed over it.
 
@@ -26,20 +29,23 @@ impl Engine {
                 self.set_row(id, Some(row))?;
                 return Ok(false);
             }
-            // The file has changed, or cannot be read.
+            // The name service has answered, but the file has changed or cannot be read, so it is looked at again soon.
             Ok(_) => self.clock.now_ms + LOOK_MS,
             Err(unknown) => {
+                // No timer is needed: the tick settles the row when the look-up has its answer.
                 self.disk.unnamed.insert(id, unknown);
                 u64::MAX
             }
         };
         self.pending.unqueue(id);
+        // The watcher does not look into the quarantine.
         if row.parent != LocalId::QUARANTINE {
             self.await_look(id, row, at_ms)?;
         }
         Ok(true)
     }
 
+    /// `seen`, with the names that the name service knows now. It still has placeholders if the ACL cannot be read.
     fn with_names(&mut self, row: &Placed, seen: &Seen) -> Result<Seen, AccountUnknown> {
         let mut named = seen.clone();
         if seen.lacks_owner_names() {
@@ -48,20 +54,22 @@ impl Engine {
             named.owner = owners
                 .accounts
                 .describe(ids)?
-                .map(|it| owners.with_former_words(it, ids, Some(seen)));
+                .map(|owner| owners.with_former_words(owner, ids, Some(seen)));
         }
         if !seen.xattrs.lacks_names() {
             return Ok(named);
         }
-        let at = (row.parent, &row.name);
+        // The row has no numbers for its ACL, so that is read from the disk again.
         let Ok((found, _)) =
             self.dir(row.parent).and_then(|dir| dir.user_attributes(&row.name, &seen.stat))
         else {
             return Ok(named);
         };
+        // Reading turns a failed look-up into a placeholder. These two calls tell which look-up to wait for: of a
+        // number on the disk, or of a name in the row.
         self.disk.owners.accounts.require_names(&found.lists)?;
         self.disk.owners.accounts.lists(&seen.attributes().xattrs)?;
-        let read = self.read_attributes(at, &seen.stat, Some(seen));
+        let read = self.read_attributes(row.parent, &row.name, &seen.stat, Some(seen));
         Ok(named.with(read.ok().map(|read| read.attached)))
     }
 

@@ -1,4 +1,8 @@
-//! The places beside the history and the log where the bytes of a forgotten version can be.
+//! Finds and removes the bytes of a forgotten version in the places beside the history and the log.
+//!
+//! `pickbox forget` promises that no host keeps an old version, such as a leaked secret. The bytes can also be in the
+//! folder, in quarantine or in staging, from where they would enter the history after it was cleared. And they can be
+//! in a log or in files that the node set aside.
 
 use std::collections::BTreeSet;
 
@@ -31,11 +35,14 @@ fn ids_of(dir: &Dir, name: &Name) -> Result<FileIds, FolderError> {
 }
 
 impl Engine {
-    /// Why a forgotten content is, or may be, on its way into the history. Clears staging meanwhile.
+    /// Why a forgotten content is, or may be, on its way into the history, in words for the status. While there is such
+    /// a reason, clearing the history is not final. Clears staging meanwhile.
     pub(super) fn forget_obstacle(
         &mut self,
         through: Index,
     ) -> Result<Option<&'static str>, Fatal> {
+        // A file that has yet to be updated may still have the forgotten version, which placing moves into the history.
+        // Only changes up to the entry that forgot it, `through`, can have displaced it.
         let unplaced = self.inbound.unplaced.all().take_while(|(since, _)| *since <= through);
         for (number, (_, file)) in unplaced.enumerate() {
             let row = self.row_of(file)?;
@@ -45,6 +52,7 @@ impl Engine {
                 ));
             }
         }
+        // A former version goes from quarantine into the history when its last writer has closed it.
         for id in self.pending.quarantined() {
             if self.is_of_forgotten(id)? {
                 return Ok(Some(
@@ -52,9 +60,11 @@ impl Engine {
                 ));
             }
         }
+        // Until then, the rows that were checked above may not show what the disk has.
         if !self.has_scanned() {
             return Ok(Some("it has not scanned its folder yet"));
         }
+        // The patches of a service's large file build on each other, so a forgotten one goes only by a merge.
         if self.disk.history.patches().has_forgotten() {
             self.disk.history.request_trim();
             return Ok(Some("it is merging the patches of a large file"));
@@ -72,8 +82,9 @@ impl Engine {
         }
     }
 
-    /// Has forgotten contents removed from staging, and the remnants of transfers, which may be of any file. Returns
-    /// whether there still are some.
+    /// Begins to remove forgotten contents from staging. Returns whether it found any, so that the caller checks again.
+    ///
+    /// The remnants of broken transfers (`t.rest.N`) all go, since they may be of any file.
     fn clear_staging(&mut self) -> Result<bool, Fatal> {
         let mut is_left = false;
         let mut has_remnants = false;
@@ -93,6 +104,8 @@ impl Engine {
                 continue;
             }
             is_left = true;
+            // A whole content takes the usual way into the history, and is removed there. Names with `t.` are the
+            // transfers of the content worker, which removes them itself.
             if content_of_whole(&name).is_some() {
                 self.retire_staged(content, self.me);
             } else if !text.starts_with("t.") {
@@ -111,6 +124,7 @@ impl Engine {
         let names = ["lost", "raft"].map(|name| Name::made(name.to_owned()));
         let Some(dir) = below(&self.disk.state.dir()?, names)? else { return Ok(()) };
         for name in names_in(&dir)? {
+            // These two have no contents of files, and `identity` marks the set as complete.
             if !matches!(name.as_bytes(), b"identity" | b"run") {
                 dir.unlink(&name)?;
             }
@@ -120,12 +134,15 @@ impl Engine {
 
     /// Removes the files with forgotten contents from one directory of those that `--discard-local` moved aside.
     /// Returns its subdirectories.
+    ///
+    /// The other files may be a user's only copies, and stay. Only files with one of the forgotten `sizes` are hashed.
     pub(super) fn clear_discarded(
         &self,
         path: &RelPath,
         sizes: &BTreeSet<u64>,
     ) -> Result<Vec<RelPath>, Fatal> {
         let mut directories = BTreeSet::new();
+        // The files were moved into the state directory, or into the one on the folder's own mount.
         for top in [Some(&self.disk.state.dir()?), self.disk.state.near().map(|(near, _)| near)]
             .into_iter()
             .flatten()

@@ -2,6 +2,10 @@
 //!
 //! The log says which contents are forgotten. Each node compares the last such entry with the last one that it has
 //! carried out, so it makes no difference whether it learnt of it by an entry or by a whole state, and when.
+//!
+//! - `requests.rs`: the client's request, and the progress that clients see.
+//! - `purge.rs`: the steps that clear the history and the replicated log.
+//! - `leftovers.rs`: the other places where the bytes can be.
 
 mod leftovers;
 mod purge;
@@ -14,7 +18,7 @@ use pickbox_raft_core::ids::Index;
 use pickbox_types::history_rows::HistoryKey;
 use pickbox_types::name::RelPath;
 
-/// How far this node is.
+/// How far this node is with removing forgotten versions.
 #[derive(Debug, Default)]
 pub(super) struct Forgetting {
     /// All that was forgotten up to this entry is removed.
@@ -27,9 +31,10 @@ pub(super) struct Forgetting {
 struct Purge {
     through: Index,
     step: PurgeStep,
-    /// Whether nothing could bring a forgotten content into the history any more when the steps began.
+    /// Whether nothing could bring a forgotten content into the history any more when the steps began. If not, a
+    /// content may arrive behind the steps, so they are repeated.
     is_final: bool,
-    /// The sizes of the forgotten contents.
+    /// The sizes of the forgotten contents. A discarded file of another size need not be hashed.
     sizes: BTreeSet<u64>,
     log: LogErasure,
     /// Why the steps have to be repeated.
@@ -41,22 +46,25 @@ struct Purge {
 /// The places beside the log, in the order in which they are cleared.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum PurgeStep {
+    /// Checks whether a forgotten content may still come into the history.
     Begin,
     /// The forgotten contents after this row, in the history.
     Listed(HistoryKey),
-    /// Contents that no row names, in this group of the history.
+    /// Contents of the history that belong to no known version, among those whose hash begins with this byte. Any of
+    /// them may be of the forgotten file.
     Unlisted(u8),
-    /// These directories below `discarded`.
+    /// These directories of the files that `--discard-local` moved aside.
     Discarded(Vec<RelPath>),
+    /// All places were visited. Unless that was final, the steps begin again when nothing is in the way.
     End,
 }
 
 /// The removal of the entries from the files of the replicated log.
 #[derive(Debug, Default)]
 struct LogErasure {
-    /// Receives the answer to the last request.
+    /// Receives the log's answer to the last request: whether the entries are gone.
     answer: Option<Receiver<bool>>,
-    /// No further checkpoint is asked for before this time.
+    /// The log keeps entries until a checkpoint covers them. No further one is asked for before this time.
     next_checkpoint_ms: u64,
     is_done: bool,
 }

@@ -1,4 +1,8 @@
 //! Removes forgotten contents from the history and the replicated log, a little at each tick.
+//!
+//! `pickbox forget` promises that old versions, such as a leaked secret, are gone from the disk. So a *purge* counts as
+//! done only when the log has deleted the entries, and the history was cleared at a time when no forgotten content
+//! could enter it any more. Then the purge is *final*.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +37,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Has this start remove all forgotten contents again, since an older history may be back.
+    /// Makes this start remove all forgotten contents again, since an older history may be back.
     pub(in crate::engine) fn repeat_forgetting(&mut self) -> Result<(), Fatal> {
         self.drop_meta(DONE_ROW)
     }
@@ -44,12 +48,15 @@ impl Engine {
 
     pub(in crate::engine) fn forgetting_tick(&mut self) -> Result<(), Fatal> {
         let through = self.index.last_forget();
+        // Until the log is applied, the index may not know all versions, and those would be removed as unknown.
         if through <= self.forgetting.done || !self.is_live() {
             return Ok(());
         }
         let mut purge = match self.forgetting.purge.take() {
             Some(purge) if purge.through == through => purge,
+            // A later `forget` starts the steps anew, and covers the earlier ones.
             _ => {
+                // Snapshots lose the forgotten versions too, so their contents are counted again.
                 self.snapshots_changed();
                 let step = PurgeStep::Begin;
                 let log = LogErasure::default();
@@ -82,12 +89,13 @@ impl Engine {
         self.set_meta(DONE_ROW, &postcard::to_allocvec(&through).map_err(|_| Fatal::Encode)?)
     }
 
-    /// Whether the log may still have forgotten contents. It is kept for no other member then.
+    /// Whether the log may still have forgotten contents. Meanwhile it is not kept for members that are behind.
     pub(in crate::engine) fn is_erasing_log(&self) -> bool {
         self.forgetting.purge.as_ref().is_some_and(|purge| !purge.log.is_done)
     }
 
-    /// Has the log continue in a new file, and makes checkpoints until it has deleted the old ones.
+    /// Asks the log to continue in a new file, and makes checkpoints until it has deleted the old ones. Small contents
+    /// are in the entries themselves, and the log deletes only files that a checkpoint covers.
     fn erase_log(&mut self, purge: &mut Purge) {
         let log = &mut purge.log;
         match log.answer.as_ref().map(crossbeam_channel::Receiver::try_recv) {
@@ -99,9 +107,12 @@ impl Engine {
             }
             Some(Ok(false)) if self.clock.now_ms >= log.next_checkpoint_ms => {
                 log.next_checkpoint_ms = self.clock.now_ms + CHECKPOINT_EVERY_MS;
+                // The log is also kept for a while for peers that have fetched the state, which would delay the
+                // erasure.
                 self.end_finished_senders();
                 self.checkpoint_within(0);
             }
+            // The log ignores a release while its own copy of the entries is not durable, so the last one is repeated.
             _ => self.release_log_again(),
         }
         let (reply, answer) = bounded(1);
@@ -118,6 +129,7 @@ impl Engine {
                 step @ (PurgeStep::Begin | PurgeStep::End) => {
                     purge.waits = self.forget_obstacle(purge.through)?.map(str::to_owned);
                     purge.is_final = purge.waits.is_none();
+                    // All that can be removed is gone. Another round is of use only when the obstacle is gone too.
                     if step == PurgeStep::End && !purge.is_final {
                         break;
                     }
@@ -126,6 +138,8 @@ impl Engine {
                 PurgeStep::Listed(after) => match self.index.forgotten(after, 1)?.pop() {
                     Some(row) => {
                         purge.sizes.insert(row.size);
+                        // A file may have got the same content again since it was forgotten. Then it is a new version,
+                        // and stays.
                         let is_due = self.disk.history.has_version(row.content)
                             && self.index.is_forgotten(row.content)?;
                         work += 1 + if is_due { self.remove_version(row.content)? } else { 0 };
@@ -159,6 +173,7 @@ impl Engine {
     /// Removes a content from the history, and returns the work of that.
     fn remove_version(&mut self, content: ContentId) -> Result<usize, Fatal> {
         self.disk.history.drop_object(content)?;
+        // An open file would keep the bytes on the disk, and readable for clients.
         self.forget_open(content);
         Ok(REMOVAL_WORK)
     }
@@ -168,9 +183,11 @@ impl Engine {
     fn remove_unlisted(&mut self, group: u8) -> Result<usize, Fatal> {
         let mut work = 0;
         let mut contents = self.disk.history.patches().versions();
-        contents.retain(|it| it.0.first() == Some(&group));
+        contents.retain(|content| content.0.first() == Some(&group));
         contents.extend(self.disk.history.group(group)?.into_iter().flatten());
         for content in contents {
+            // It stays if the list of old versions, a current file or a snapshot has it. The forgotten ones among those
+            // were removed in the step before.
             let is_known =
                 !self.index.newest_history(&HistoryFilter::Content(content), 1)?.is_empty()
                     || !self.index.holders_of_content(content, 1)?.is_empty()
@@ -180,6 +197,8 @@ impl Engine {
         Ok(work)
     }
 
+    /// Clears the packs, in which the history keeps small contents together, and a log that was set aside. Returns the
+    /// next step.
     fn clear_packs_and_former_log(&mut self) -> Result<PurgeStep, Fatal> {
         // The packs are judged by the committed index, and only once they are told that it has their entries.
         self.index.commit()?;

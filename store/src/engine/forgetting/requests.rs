@@ -1,4 +1,7 @@
 //! The request to forget a path, and what clients learn of forgotten versions.
+//!
+//! `pickbox forget` removes the old versions of a path, such as a leaked secret, from all hosts. The request becomes an
+//! entry of the log, and each node then clears its own disk.
 
 use pickbox_raft_core::ids::NodeId;
 use pickbox_types::content_id::ContentId;
@@ -16,6 +19,7 @@ impl Engine {
     /// Reports what forgetting a path concerns, and proposes it unless this is a dry run.
     pub(in crate::engine) fn forget_request(&mut self, request: Request) -> Result<(), Fatal> {
         let Query::Forget(path, mode) = request.query.clone() else { return Ok(()) };
+        // A member that is not upgraded could not apply the entry.
         if self.index.level() < Level::RULES {
             (request.reply)(Answer::Blocked(
                 "versions can be forgotten only after the upgrade is finished: update all hosts and run \
@@ -28,6 +32,7 @@ impl Engine {
             (request.reply)(Answer::NotFound);
             return Ok(());
         };
+        // Every node applies the entry in one step, so its work is bounded.
         if plan.files > FORGET_FILES_MAX {
             (request.reply)(Answer::Blocked(format!(
                 "the path has had more than {FORGET_FILES_MAX} files: forget its subdirectories one by one. \
@@ -35,11 +40,13 @@ impl Engine {
             )));
             return Ok(());
         }
+        // The report also names the snapshots and other files that lose these versions.
         let report = self.index.with_side_effects(plan)?;
         if mode == ForgetMode::DryRun {
             (request.reply)(Answer::Forgotten(Box::new(report)));
             return Ok(());
         }
+        // The report was made before the commit. The client gets it with the entry, so that it can wait for each node.
         let client = request.reply;
         let reply = Box::new(move |answer| {
             client(match answer {
@@ -53,7 +60,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Logs the paths that the last entry has forgotten.
+    /// Writes the paths that the last entry has forgotten to the audit log, since forgetting cannot be undone.
     pub(in crate::engine) fn audit_forgetting(&self, origin: NodeId, outcomes: &[Outcome]) {
         for outcome in outcomes {
             if let Outcome::Forgotten(path) = outcome {
@@ -64,7 +71,8 @@ impl Engine {
         }
     }
 
-    /// The answer to a client that wants a content, if that is forgotten.
+    /// The answer to a client that wants a content, if that is forgotten. The bytes may still be on this disk, but must
+    /// not be handed out.
     pub(in crate::engine) fn refuse_forgotten(
         &self,
         content: ContentId,
@@ -73,11 +81,12 @@ impl Engine {
         Ok(self.index.is_forgotten(content)?.then(|| Answer::Unavailable(text.to_owned())))
     }
 
-    /// How far this node is, for its status.
+    /// How far this node is with removing forgotten versions, and what it waits for.
     pub(in crate::engine) fn forget_progress(&self) -> ForgetProgress {
         let waits = match &self.forgetting.purge {
             _ if self.forgetting.done >= self.index.last_forget() => None,
             _ if self.waits_for_space() => Some("its disk is full"),
+            // The removal begins only when the log is applied.
             None => Some("it has not caught up with the cluster yet"),
             Some(purge) if purge.waits.is_some() => purge.waits.as_deref(),
             Some(purge) if purge.log.is_done => Some("it is searching its history"),

@@ -1,5 +1,11 @@
-//! The versions of `tables.list` that lost a conflict. They are taken from the history, so all nodes know the same
-//! ones, also after a restart.
+//! Remembers the versions of git's `tables.list` that lost a conflict.
+//!
+//! In a repository with reftable, refs are stored in *tables*, and this one list names the tables that count. git
+//! numbers its ref updates with a growing *update index*. If two hosts change refs at once, one list loses, and the
+//! updates in its tables are lost with it. To report those and keep their tables, the engine has to know which tables
+//! belong to a lost list.
+//!
+//! The lost versions are taken from the history, so all nodes know the same ones, also after a restart.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -26,6 +32,7 @@ pub(in crate::engine) struct LostLists {
 
 #[derive(Clone, Copy, Debug)]
 struct LostList {
+    /// The host on which git wrote it.
     author: NodeId,
     /// The entry in which it lost.
     index: Index,
@@ -36,7 +43,7 @@ struct LostList {
 }
 
 impl LostLists {
-    /// Reads new rows of the history. Returns whether that were all.
+    /// Reads the next rows of the history that record a lost conflict. Returns whether it has reached the end.
     pub(super) fn catch_up(&mut self, index: &IndexDb) -> Result<bool, IndexError> {
         let rows = index.history(&HistoryFilter::Lost, self.read, ROWS_MAX)?;
         for row in &rows {
@@ -45,7 +52,7 @@ impl LostLists {
                 .path
                 .names()
                 .next_back()
-                .is_some_and(|it| it.as_bytes() == reftable::LIST.as_bytes())
+                .is_some_and(|name| name.as_bytes() == reftable::LIST.as_bytes())
             {
                 self.insert(row);
             }
@@ -58,8 +65,10 @@ impl LostLists {
             self.lists.pop_first();
         }
         let lost = self.lists.entry(row.file).or_default();
-        // A version without a mark is based on one that had lost already.
-        let former = || lost.iter().rfind(|it| it.author == row.author).map(|it| it.common);
+        // The *mark* of a lost version is the newest update index of the list that it was based on. A version without a
+        // mark is based on one that had lost already, and shares its figure. With neither, all updates count as its
+        // own.
+        let former = || lost.iter().rfind(|lost| lost.author == row.author).map(|lost| lost.common);
         let common = row.version.mark().or_else(former).unwrap_or(0);
         if lost.len() >= REMEMBERED_MAX {
             lost.pop_front();
@@ -77,15 +86,21 @@ impl LostLists {
 
     /// Whether a version of a list by this node lost in this entry or a later one.
     pub(super) fn has_lost(&self, list: FileId, node: NodeId, since: Index) -> bool {
-        self.lists.get(&list).into_iter().flatten().any(|it| it.author == node && it.index >= since)
+        self.lists
+            .get(&list)
+            .into_iter()
+            .flatten()
+            .any(|lost| lost.author == node && lost.index >= since)
     }
 
     /// If a table has updates that a lost version of a list brought, the last update index that this version has in
-    /// common with the winner. git writes a table before the list that names it.
+    /// common with the winner. The later updates in the table are the lost ones.
     pub(super) fn common_update(&self, list: FileId, table: &Record) -> Option<u64> {
-        let is_it =
-            |it: &&LostList| it.author == table.author && it.mtime >= table.attributes.mtime;
-        let common = self.lists.get(&list)?.iter().find(is_it)?.common;
+        // git writes a table before the list that names it, and both times are from the clock of the same host.
+        let may_name_it =
+            |lost: &&LostList| lost.author == table.author && lost.mtime >= table.attributes.mtime;
+        let common = self.lists.get(&list)?.iter().find(may_name_it)?.common;
+        // A table that ends at or before that index has nothing that the winner lacks.
         (reftable::last_update(&table.name)? > common).then_some(common)
     }
 }

@@ -1,5 +1,8 @@
 //! Reports the refs that were lost with a version of `tables.list`.
 //!
+//! In a git repository with reftable, that list names the *tables* which hold the refs. If two hosts change refs at
+//! once, one list loses the conflict.
+//!
 //! The tables of the losing list stay in the repository, where git ignores them. They have the lost updates, so the
 //! report lasts until these are recovered or the tables are deleted.
 
@@ -41,11 +44,14 @@ impl Engine {
                 lines.extend(self.lost_refs_line(list)?);
             }
         }
-        alarms.extend((!lines.is_empty()).then(|| Alarm::new(ProblemKind::LostRefs, ALARM)));
+        if !lines.is_empty() {
+            alarms.push(Alarm::new(ProblemKind::LostRefs, ALARM));
+        }
         waiting.extend(lines);
         Ok(())
     }
 
+    /// The advice for the repository of a list; `None` if it has nothing to recover, or cannot be read now.
     fn lost_refs_line(&self, list: FileId) -> Result<Option<String>, Fatal> {
         let Some(record) = self.index.record(list)? else { return Ok(None) };
         let Some(directory) = self.index.path_of(record.parent)? else { return Ok(None) };
@@ -57,12 +63,15 @@ impl Engine {
         let mut dropped = Vec::new();
         let mut tables = Vec::new();
         for (name, id) in self.index.children(record.parent, None, TABLES_MAX)? {
+            // A table counts if the present list does not name it, and a lost list brought it.
             if reftable::is_table(&name)
                 && !listed.contains(&name)
                 && let Some(table) = self.index.record(id)?
                 && let Some(common) = self.lost_lists.common_update(list, &table)
             {
-                let later = updates(&name).into_iter().flatten().filter(|it| it.index > common);
+                // Up to `common`, a merged table only repeats what both lists had. Recovering that would set refs back.
+                let later =
+                    updates(&name).into_iter().flatten().filter(|update| update.index > common);
                 dropped.extend(later.map(|update| (common, update)));
                 tables.push(directory.join(&name));
             }
@@ -70,7 +79,8 @@ impl Engine {
         if dropped.is_empty() {
             return Ok(None);
         }
-        // If git is merging tables just now, the next report has the answer.
+        // The lost updates are compared with the present refs, which takes all listed tables. If one is missing, git
+        // may be merging tables just now, and the next report has the answer.
         let Some(stack) = listed.iter().map(updates).collect::<Option<Vec<_>>>() else {
             return Ok(None);
         };
@@ -80,6 +90,7 @@ impl Engine {
     }
 }
 
+/// The line with the commands that recover the refs, and then remove the lost tables, which ends the report.
 fn advice(repository: &RelPath, steps: &[Recovery], tables: &[RelPath]) -> String {
     let word = |path: &RelPath| shell_word([b"./", path.as_bytes()].concat());
     let command = |Recovery { name, id, old }: &Recovery| {
@@ -88,6 +99,7 @@ fn advice(repository: &RelPath, steps: &[Recovery], tables: &[RelPath]) -> Strin
         format!("git --git-dir={} update-ref {name} {id} {old}", word(repository))
     };
     let mut commands: Vec<_> = steps.iter().take(REFS_MAX).map(command).collect();
+    // The tables are the only record of the refs that this command leaves out, so they go only with the last one.
     if steps.len() <= REFS_MAX {
         let remove = |table| format!("pickbox rm {}", shell_word(format!("./{table}")));
         commands.extend(tables.iter().map(remove));

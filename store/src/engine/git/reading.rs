@@ -1,4 +1,6 @@
-//! Reads the files of a git repository.
+//! Reads the files of a git repository from the folder.
+//!
+//! Users control these files, so their length is limited, and a failure is no error: the caller only knows less.
 
 use pickbox_types::name::{Name, RelPath};
 

@@ -1,5 +1,8 @@
 //! Decides about the deletion of a table of refs.
 //!
+//! In a git repository with reftable, refs are stored in *tables*, and one *list*, `tables.list`, names those that
+//! count. If two hosts change refs at once, one version of the list loses the conflict.
+//!
 //! git deletes the tables that it has merged into a new one. That is harmless only if its new list counts: if the list
 //! of another host wins, the deleted tables may have all refs. So such a deletion follows the list, and is undone if
 //! the list lost and the winner names the table.
@@ -22,7 +25,7 @@ use crate::placed::LocalId;
 pub(in crate::engine) enum TableDeletion {
     /// It is proposed. So is the deletion of any other file.
     Send,
-    /// This list of tables is not the same here and in the log yet.
+    /// It waits for the list of tables at this row, because it is not known yet which version of the list counts.
     Wait(LocalId),
     /// The table has to come back.
     Undo,
@@ -35,13 +38,12 @@ impl Engine {
         base: &Base,
     ) -> Result<TableDeletion, Fatal> {
         let name = &base.view.place.name;
-        let level = self.index.level();
-        let directory = base.view.place.parent;
-        let Some(directory) =
-            directory.filter(|_| reftable::is_table(name) && level >= Level::RULES)
-        else {
+        // Below this level, the log does not record what a lost list had in common with the winner.
+        if !reftable::is_table(name) || self.index.level() < Level::RULES {
             return Ok(TableDeletion::Send);
-        };
+        }
+        let Some(directory) = base.view.place.parent else { return Ok(TableDeletion::Send) };
+        // Without a list in the log and on this disk, there is nothing to follow.
         let Some(list) = self.index.lookup(directory, &named(reftable::LIST))? else {
             return Ok(TableDeletion::Send);
         };
@@ -55,25 +57,33 @@ impl Engine {
             // The whole repository is being deleted.
             return Ok(TableDeletion::Send);
         };
+        // Such a list does not reach the log, so the deletion would wait for ever.
         if self.pending.is_refused(local) || self.is_ignored_row(local, &row)? {
             return Ok(TableDeletion::Send);
         }
+        // The local list has yet to win or lose, or the winner has yet to be placed.
         if self.pending.is_ahead(local) || seen.body.as_ref() != Some(&agreed.body) {
             return Ok(TableDeletion::Wait(local));
         }
+        // git has written a list that the watcher has not reported yet. The deletion may belong to that one.
         if self.is_replaced(local)? {
             self.ask_while_waiting(row.parent, &row.name)?;
             return Ok(TableDeletion::Wait(local));
         }
+        // The unread part of the history may have a lost list.
         if !self.lost_lists.catch_up(&self.index)? {
             return Ok(TableDeletion::Wait(local));
         }
+        // The table is the only record of lost updates.
         if self.lost_lists.common_update(list, &table).is_some() {
             return Ok(TableDeletion::Undo);
         }
+        // No list of this node has lost since the table was made, so git deleted it for a list that counts.
         if !self.lost_lists.has_lost(list, self.me, table.made()) {
             return Ok(TableDeletion::Send);
         }
+        // git may have merged the table for the list that lost. If the winner still names it, its refs exist nowhere
+        // else.
         let bytes = self.read_list(row.parent, &agreed.body)?;
         Ok(match bytes.map(|bytes| reftable::tables(&bytes).any(|table| table == *name)) {
             Some(false) => TableDeletion::Send,
@@ -82,7 +92,7 @@ impl Engine {
         })
     }
 
-    /// The list in a directory, if it has this content.
+    /// The list in a directory; `None` if it cannot be read, or git has changed it so that it no longer has this body.
     fn read_list(&self, directory: LocalId, body: &Body) -> Result<Option<Vec<u8>>, Fatal> {
         let Body::File { content, .. } = body else { return Ok(Some(Vec::new())) };
         let path = self.path_of_row(directory)?;

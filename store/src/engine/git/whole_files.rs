@@ -1,4 +1,8 @@
-//! Sends and places the index and the list of tables.
+//! Sends and places git's `index` and `tables.list`, the two files that git rewrites as a whole for any change.
+//!
+//! Even `git status` rewrites the index, with this host's inodes and times. If such a *refresh* won a conflict against
+//! a commit, the next commit would undo the last. The log reads no files, so each version is sent with a *note*: a
+//! fingerprint of what an index stages, or the newest update index of a list of ref tables.
 
 use pickbox_fs::{Dir, Found};
 use pickbox_types::level::Level;
@@ -16,7 +20,7 @@ use crate::engine::pending::reason::Blocker;
 use crate::engine::state::Engine;
 use crate::placed::LocalId;
 
-/// A lock that git has not written to for so long was left behind, or waits for a person.
+/// A lock that git has not written to for so long was left behind, or waits for a person. It delays placing no further.
 const LOCK_SECS_MAX: u64 = 8;
 
 /// The two files.
@@ -52,10 +56,12 @@ impl Engine {
         else {
             return Ok(Ok(None));
         };
-        let Some((directory, name)) = path.split().filter(|_| self.index.level() >= Level::RULES)
-        else {
+        // Members that are not upgraded yet do not know notes.
+        if self.index.level() < Level::RULES {
             return Ok(Ok(None));
-        };
+        }
+        let Some((directory, name)) = path.split() else { return Ok(Ok(None)) };
+        // `index` is a common name. Only beside a `HEAD` is it git's.
         let head = directory.join(&named("HEAD"));
         if which == WholeFile::Index && self.disk.folder.look(&head) == Found::Absent {
             return Ok(Ok(None));
@@ -70,6 +76,7 @@ impl Engine {
                     self.look_again(id)?;
                     return Ok(Err(Blocker::Unsettled));
                 }
+                // The bytes of this version are not at hand, and another look would not help. It goes without a note.
                 _ => return Ok(Ok(None)),
             },
         };
@@ -82,7 +89,8 @@ impl Engine {
         }))
     }
 
-    /// Whether the file of a row has changed since it was seen, and is not sent from a snapshot.
+    /// Whether the file of a row may have changed since it was seen. A file that is sent from a copy, because it keeps
+    /// changing, does not count: it would never be found unchanged.
     pub(super) fn is_replaced(&mut self, id: LocalId) -> Result<bool, Fatal> {
         let Some(row) = self.row(id)? else { return Ok(false) };
         let now = self.look(row.parent, &row.name);
@@ -104,9 +112,12 @@ impl Engine {
         let now = wall_time(&self.disk.folder);
         // RACE: if git takes the lock and reads the file between these looks and the exchange, its version replaces the
         // arriving one, which goes to the history.
-        if dir.look(&which.lock()).may_be(|it| now.secs.abs_diff(it.mtime.secs) < LOCK_SECS_MAX) {
+        if dir.look(&which.lock()).may_be(|lock| now.secs.abs_diff(lock.mtime.secs) < LOCK_SECS_MAX)
+        {
             return Ok(Some(WaitReason::GitLock));
         }
+        // git has just renamed a new version into place. That has to be seen first, so that it counts as a concurrent
+        // edit.
         if dir.look(name).may_be(|now| !now.same_inode(seen)) {
             self.ask_while_waiting(parent, name)?;
             return Ok(Some(WaitReason::Look(parent, name.clone())));

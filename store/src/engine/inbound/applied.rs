@@ -1,4 +1,9 @@
-//! Applies committed entries: updates the agreed tree, links the rows of this disk, queues files for placing.
+//! Applies committed entries: updates the agreed tree, links the rows of this disk to the outcomes of its own changes,
+//! and queues files for placing.
+//!
+//! A *run* (incarnation) of a node begins with an opening entry in the log. Entries before that one are replayed at the
+//! start: the node is not *live* yet, so they update the state but are not counted or announced again. A node has one
+//! proposal in flight, numbered by a *serial*. The log sends it again and again, until it gets `Command::Settled`.
 
 use std::time::Duration;
 
@@ -27,14 +32,17 @@ impl Engine {
         for entry in entries {
             self.apply_entry(entry)?;
         }
-        // A mount wakes nobody, so these entries may be the first event after it.
+        // Nothing must be placed beneath a new mount. A mount wakes nobody, so these entries may be the first event
+        // after it.
         self.poll_mounts();
         self.place_all()?;
         self.propose()?;
         self.report_progress()
     }
 
+    /// Applies one entry to the index, and tells each part of the engine what has changed. It places nothing.
     pub(in crate::engine) fn apply_entry(&mut self, entry: &Entry) -> Result<(), Fatal> {
+        // An older program would come to another result than the other nodes, so it applies nothing from there on.
         if self.needs_newer_version(entry) {
             return Ok(());
         }
@@ -49,16 +57,21 @@ impl Engine {
             } => {
                 self.follow_settings(&outcomes)?;
                 if origin == self.me {
+                    // The large contents of a client's transaction are not in the folder, and must be kept until they
+                    // are placed.
                     self.claim_large(&change, &outcomes);
                 }
                 self.audit_forgetting(origin, &outcomes);
+                // The brake on mass overwriting needs the rows as they were before the outcome.
                 self.count_overwrites(origin, &change, &touched)?;
-                let mine = self.takes_outcome(origin, entry);
-                if mine {
+                let is_awaited = self.takes_outcome(origin, entry);
+                if is_awaited {
                     self.link_outcomes(position, &outcomes)?;
                     self.note_flight(None);
                     self.find_carried_edits(&change, &outcomes, &touched)?;
                 } else if origin == self.me {
+                    // This node made the entry, but no row awaits it: it is a refused form of a proposal, or from a
+                    // former run. Its rows must still learn of it, or their next edits would conflict with it.
                     self.link_refused()?;
                     self.note_own_writes(position.index, &change, &outcomes, &touched);
                 }
@@ -72,20 +85,26 @@ impl Engine {
                 if origin == self.me {
                     self.cut_parts_applied(&change, &outcomes)?;
                 }
+                // The keeping of old contents and the cuts of services have to see the change before its files are
+                // compared.
                 self.keep_applied(&change, &outcomes, &touched, &pruned)?;
                 self.cuts_follow_entry(&change, &touched)?;
                 self.touch_all(&change, &touched)?;
-                if mine {
+                if is_awaited {
                     self.settle_landed()?;
                     self.pace_bulk(change.ops.len())?;
                 } else if origin != self.me && !touched.is_empty() && self.is_live() {
+                    // Another host is making changes. This one sends bulk work in small batches then, so that the
+                    // other's edits do not wait behind it.
                     self.outbound.pace.share(self.clock.now_ms);
                 }
+                // The proposal of this run has arrived, so the log can stop sending it.
                 if origin == self.me && serial == self.outbound.last_serial && self.is_live() {
                     self.out.push_back(Outgoing::Log(Command::Settled(serial)));
                 }
             }
             EntryResult::Members => {
+                // Large files that are on their way need a majority of the new members.
                 self.regroup_offers();
                 self.writers_changed()?;
             }
@@ -100,6 +119,7 @@ impl Engine {
 
     /// The work that every kind of entry needs.
     fn apply_to_index(&mut self, entry: &Entry) -> Result<Applied, Fatal> {
+        // After this entry, a file that was placed properly would look as if a local change had kept it back.
         self.find_outdated()?;
         let begun = clock::now();
         let level = self.index.level();
@@ -108,6 +128,7 @@ impl Engine {
         self.lifecycle.index_changed = true;
         self.note_digest();
         if self.is_live() {
+            // Files that are queued from now on wait since this entry.
             self.inbound.unplaced.begin(applied.position.index);
         }
         self.lifecycle.bytes_since_checkpoint += inflated_bytes(entry);
@@ -118,7 +139,8 @@ impl Engine {
         Ok(applied)
     }
 
-    /// Counts a change that is new to this node, and announces its own deletions.
+    /// Counts a change that is new to this node. If this node has deleted snapshots by it, the others are told beside
+    /// the log: a node with a full disk applies no entries, and needs the space.
     fn report_applied(
         &mut self,
         origin: NodeId,
@@ -136,6 +158,7 @@ impl Engine {
     /// Takes up the rules, snapshots and mirrors that a change has set.
     fn follow_settings(&mut self, outcomes: &[Outcome]) -> Result<(), Fatal> {
         if outcomes.contains(&Outcome::Rules(Ok(()))) {
+            // This includes the services.
             self.rules_changed()?;
         } else if outcomes.contains(&Outcome::Service(Ok(()))) {
             self.follow_lost_turns()?;
@@ -150,7 +173,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Notes which paths the log is used for.
+    /// Adds the files of a change to the statistics of the busiest paths.
     fn count_bytes(&mut self, change: &Change) {
         if !self.is_live() {
             return;
@@ -164,13 +187,14 @@ impl Engine {
         }
     }
 
-    /// Drops a proposal in flight that can have no effect any more, or it would be sent for ever.
+    /// Drops the proposal in flight if the log has skipped it, as undecodable or as a duplicate. Otherwise it would be
+    /// sent for ever.
     fn drop_ineffective_proposal(&mut self, origin: NodeId, serial: Serial) -> Result<(), Fatal> {
-        let is_it = |in_flight: &mut InFlight| in_flight.proposal.serial == serial;
+        let has_serial = |in_flight: &mut InFlight| in_flight.proposal.serial == serial;
         if origin != self.me || !self.is_live() {
             return Ok(());
         }
-        let Some(in_flight) = self.outbound.in_flight.take_if(is_it) else { return Ok(()) };
+        let Some(in_flight) = self.outbound.in_flight.take_if(has_serial) else { return Ok(()) };
         log::error!("event=proposal_without_effect serial={serial}");
         self.directory_times_applied(&[], true)?;
         self.settle_undecided_offers();
@@ -181,6 +205,7 @@ impl Engine {
             match flight {
                 Flight::Row(ProposedRow { id, .. }) | Flight::Name(ProposedRow { id, .. }) => {
                     self.pending.land(id);
+                    // Proposed again as it is, the row would fail in the same way.
                     self.leave_out(id, LeftOut::TooLong)?;
                 }
                 Flight::Api(write) => write.answer(Answer::Refused(Refusal::Malformed)),
@@ -191,10 +216,11 @@ impl Engine {
         Ok(())
     }
 
-    /// Whether a change is the one in flight, or was when the former run ended.
+    /// Whether a change is the one in flight, or was when the former run ended. Its operations move to
+    /// `inbound.landed`.
     ///
     /// Another change with its serial is an earlier form of it, which was committed although it had been refused. The
-    /// serial is used then, and what was in flight starts over.
+    /// outcomes do not fit the operations in flight then. The serial is used up, and those operations start over.
     fn takes_outcome(&mut self, origin: NodeId, entry: &Entry) -> bool {
         let Content::Proposal(proposal) = &entry.content else { return false };
         if origin != self.me {
@@ -222,18 +248,21 @@ impl Engine {
         false
     }
 
+    /// Whether a proposal is the one that the journal notes as in flight at the end of the former run. The checksum
+    /// tells apart two forms with one serial.
     fn takes_former(&mut self, proposal: &Proposal) -> bool {
-        let is_it = |note: &mut ProposalNote| {
+        let is_noted = |note: &mut ProposalNote| {
             note.incarnation == proposal.incarnation
                 && note.serial == proposal.serial
                 && note.payload_crc == payload_crc(proposal)
         };
-        let Some(note) = self.outbound.former.take_if(is_it) else { return false };
+        let Some(note) = self.outbound.former.take_if(is_noted) else { return false };
         let flight = |row: Option<ProposedRow>| row.map_or(Flight::Forgotten, Flight::Row);
         self.inbound.landed = note.rows.into_iter().map(flight).collect();
         true
     }
 
+    /// Follows the opening entry of a node's run, after which nothing of its former runs can be committed.
     fn opened(&mut self, node: NodeId, incarnation: Incarnation) -> Result<(), Fatal> {
         self.close_former(node)?;
         if node == self.me {
@@ -249,6 +278,7 @@ impl Engine {
             return Ok(());
         }
         self.retire_found()?;
+        // The opening entry was the first proposal of this run.
         self.outbound.last_serial = Serial::new(1);
         self.out.push_back(Outgoing::Log(Command::Settled(self.outbound.last_serial)));
         self.go_live()
@@ -256,16 +286,18 @@ impl Engine {
 
     /// Compares all files that a change touched, and keeps the contents that it carried.
     fn touch_all(&mut self, change: &Change, touched: &[Touched]) -> Result<(), Fatal> {
+        // Operations that are still here got no outcome, because an earlier form of their proposal was committed.
         let superseded = std::mem::take(&mut self.inbound.landed);
         self.give_back_landed(superseded)?;
         self.note_renames(touched);
         self.note_deleted_directories(touched);
+        // New ignore rules have to be in force before any file of the change is compared.
         self.rules_touched(change, touched)?;
         let inline = change.inline_contents();
         for touch in touched {
-            if matches!(change.ops.get(touch.op), Some(Op::Cut(_)))
-                && self.cuts.has_landed(self.index.position().index)
-            {
+            let is_cut = matches!(change.ops.get(touch.op), Some(Op::Cut(_)));
+            // The writer updates the rows of its own cut in steps, since a cut may have very many files.
+            if is_cut && self.cuts.has_landed(self.index.position().index) {
                 continue;
             }
             self.keep_unplaced(touch);
@@ -275,11 +307,12 @@ impl Engine {
                 && let Body::File { content, .. } = after.body
                 && let Some(data) = inline.get(&(touch.op, content))
             {
-                let is_cut = matches!(change.ops.get(touch.op), Some(Op::Cut(_)));
-                // The disk of a writer is never behind its own cut.
-                let is_kept = is_cut
-                    && (after.author == self.me
-                        || inline.len() > OPS_MAX && self.spool_incoming(touch.id, content, data));
+                // The disk of a writer is never behind its own cut, so it needs no bytes from it.
+                let is_own_cut = is_cut && after.author == self.me;
+                // A large cut would overflow the memory, and a file in staging for each content is slow.
+                let is_large_cut = is_cut && inline.len() > OPS_MAX;
+                let is_kept =
+                    is_own_cut || (is_large_cut && self.spool_incoming(touch.id, content, data));
                 if !is_kept {
                     self.remember_incoming(touch.id, after, data)?;
                 }
@@ -290,6 +323,9 @@ impl Engine {
             self.inbound.stuck.renew(touch.id);
             match self.row_of(touch.id)? {
                 Some(local) => {
+                    // What a symlink on this disk leads to must not be deleted before the link has changed. So the
+                    // order of placing learns whether this file was up to date, and below whether it is a link that
+                    // waits now.
                     if !self.inbound.unplaced.has_turn(touch.id)
                         && self.inbound.stuck.get(touch.id).is_none()
                     {
@@ -297,11 +333,13 @@ impl Engine {
                     }
                     self.settle(local)?;
                     self.link_is_turned(touch)?;
+                    // If a local change has kept the file out of the queue, the entry must not count as placed.
                     self.database_is_touched(local, touch)?;
                     self.inbound.unplaced.passed_over(touch.id);
                 }
                 None if touch.after.is_some() => self.inbound.unplaced.insert(touch.id),
                 None => {
+                    // It was deleted before it ever reached this disk, so nothing waits for it any more.
                     self.inbound.unplaced.remove(touch.id);
                     let left = self.inbound.stuck.remove(touch.id);
                     self.release_unwanted(left);

@@ -1,4 +1,10 @@
 //! Brings mode, owner, times and extended attributes of a file to what the log says.
+//!
+//! Attributes are set on the file in the folder, by several system calls. That has two dangers. A user's change at the
+//! same moment could be overwritten, or pass for the engine's own and never be sent. And after an error or a kill the
+//! attributes are *half set*: that part could pass for a user's edit, and undo newer attributes in the log.
+//!
+//! `FolderError::Unstable` means that a user has changed the file: the watcher looks at it, and placing waits.
 
 use std::collections::BTreeMap;
 
@@ -32,12 +38,13 @@ impl Engine {
         let dir = self.dir_step(row.parent)?;
         let wanted = self.agreed_of(record).view.attributes;
         if self.opens_too_early(local, &seen, &wanted)? {
-            // Files in the directory go first: they must not wait behind it.
+            // More users could read the directory, which still has files that the log removed while it was private.
             return Err(WaitReason::RemovalsFirst.into());
         }
-        let at = (row.parent, &row.name);
-        let mut check = || self.check_no_unseen_edit(&dir, at, &seen, &dir.stat(&row.name)?);
-        if let Err(error) = check() {
+        let checked = dir
+            .stat(&row.name)
+            .and_then(|now| self.check_no_unseen_edit(&dir, row.parent, &row.name, &seen, &now));
+        if let Err(error) = checked {
             return self.examine_and_wait(error, row.parent, &row.name);
         }
         let mut properties = match &row.base {
@@ -45,7 +52,8 @@ impl Engine {
             None => self.properties(&record.attributes)?,
         };
         if seen.xattrs.has_lists() {
-            // The row has its lists, so they are not among those that the first scan still has to read.
+            // Access lists that the first scan has yet to read are left alone. The row has read these, so if the log
+            // has none, they are removed.
             properties.lists.get_or_insert_default();
         }
         if wanted.owner.is_none() && seen.owner.is_some() {
@@ -53,12 +61,13 @@ impl Engine {
             properties.owner =
                 Some(self.disk.staging.stat_self().map_err(WaitReason::Blocked)?.ids());
         }
-        let properties = match with_long_lists((&dir, &row.name), &seen, record, &properties) {
+        // Lists that are too long for the log exist only on this host. The log's placeholder must not replace them.
+        let properties = match with_long_lists(&dir, &row.name, &seen, record, &properties) {
             Ok(kept) => kept.unwrap_or(properties),
             Err(error) => return self.examine_and_wait(error, row.parent, &row.name),
         };
-        // It takes several calls. Whatever part of them is made must not come back as an edit: by then the log may
-        // have newer attributes, which it would undo.
+        // Setting takes several calls, so the journal gets the wanted attributes first. After a kill, the part that was
+        // set must not come back as an edit: by then the log may have newer attributes, which it would undo.
         let mut intent = row.clone();
         if let Some(base) = &mut intent.base {
             base.view.attributes = wanted.clone();
@@ -81,13 +90,14 @@ impl Engine {
         }
         self.set_row(local, Some(&row))?;
         if row.seen.as_ref().is_some_and(|seen| seen.xattrs.has_long_lists()) {
-            // The log may have lost its placeholder.
+            // The log may have lost the placeholder that keeps this file private on other hosts. Then it is sent again.
             self.settle_touched(local, &row)?;
         }
         Ok(())
     }
 
-    /// As [`Self::apply_attributes`], but fails if a user changes the file meanwhile: that is an edit.
+    /// Sets the attributes of a file, and returns what it has then. Fails if a user changes the file meanwhile, so that
+    /// the change is sent as an edit.
     fn apply_and_check(
         &mut self,
         dir: &Dir,
@@ -116,12 +126,13 @@ impl Engine {
         if second.stat.mode == mode && !is_written {
             return Ok(second);
         }
+        // The two attempts differ, so the first saw a user's change, which the second has overwritten. It is put back.
         let users = Properties { mode, mtime: first.stat.mtime, owner: None, lists: None };
         dir.set_properties(name, &second.stat, users)?;
         Err(FolderError::Unstable(dir.path().join(name)))
     }
 
-    /// Changes a file that was `seen` so, and returns what it has then.
+    /// Makes one attempt to set the attributes of a file that was last `seen` so, and returns what it has then.
     fn apply_attributes(
         &mut self,
         dir: &Dir,
@@ -138,9 +149,12 @@ impl Engine {
             // In the row, these numbers would stand for the log's owner, and the change would never be sent.
             return Err(FolderError::Unstable(dir.path().join(name)));
         }
+        // A user has written to it. The row must not pair the new size with the old content.
         if stat.kind == Kind::File && stat.size != seen.stat.size {
             return Err(FolderError::Unstable(dir.path().join(name)));
         }
+        // `held` is what the disk should show. Long lists were left as they are. Other lists are read back, because the
+        // file system may not have kept them.
         let held = self.as_held(&wanted.xattrs);
         let xattrs = if seen.xattrs.has_long_lists() {
             xattrs.with_lists(&seen.xattrs.lists()).0
@@ -161,7 +175,8 @@ impl Engine {
         Ok(seen.placed_with(wanted, &held))
     }
 
-    /// Waits after an error that may have left the attributes of a file partly set.
+    /// Handles an error that may have left the attributes of a file partly set: the part that was set goes into the
+    /// base of its row, and the file waits.
     fn attributes_interrupted(
         &mut self,
         local: LocalId,
@@ -169,7 +184,7 @@ impl Engine {
         error: FolderError,
     ) -> Placing<()> {
         let Some(row) = self.row(local)? else { return Ok(()) };
-        if let Some(row) = self.with_attributes_set((local, &row), wanted) {
+        if let Some(row) = self.with_attributes_set(local, &row, wanted) {
             self.set_row(local, Some(&row))?;
             self.settle(local)?;
         }
@@ -183,7 +198,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Drops those of them that the last run has looked at since.
+    /// Drops the notes about half-set rows that the last run has looked at since, which their other change time shows.
+    /// A later difference in such a row is a user's.
     pub(in crate::engine) fn drop_outdated_half_set(&mut self) -> Result<(), Fatal> {
         for (id, (ctime, wanted)) in std::mem::take(&mut self.inbound.half_set) {
             if self.seen_stat(id)?.is_some_and(|stat| stat.ctime == ctime) {
@@ -193,6 +209,7 @@ impl Engine {
         Ok(())
     }
 
+    /// Stores the notes about half-set rows, so that they outlast a kill.
     fn save_half_set(&self) {
         let save =
             |dir| state_file::save(&dir, HALF_SET_FILE, &self.inbound.half_set, Survives::Kill);
@@ -201,7 +218,8 @@ impl Engine {
         }
     }
 
-    /// Takes into the base of a row what its file shows of the attributes that an interrupted attempt was setting.
+    /// Takes into the base of a row what its file shows of the attributes that an interrupted attempt was setting, so
+    /// that the comparison which follows does not find an edit in them.
     pub(in crate::engine) fn adopt_half_set(
         &mut self,
         local: LocalId,
@@ -213,6 +231,7 @@ impl Engine {
             return Ok(());
         };
         let common = partly_set(&base.view.attributes, wanted, &seen.attributes());
+        // The row has seen the file after the attempt, so the note has served.
         if seen.stat.ctime != *ctime {
             self.inbound.half_set.remove(&local);
         }
@@ -227,7 +246,8 @@ impl Engine {
     /// common to disk and log. `None` if there are none, or if the next look has to tell.
     pub(in crate::engine) fn with_attributes_set(
         &mut self,
-        (local, row): (LocalId, &Placed),
+        local: LocalId,
+        row: &Placed,
         wanted: &Attributes,
     ) -> Option<Placed> {
         let before = row.seen.as_ref()?;
@@ -235,18 +255,18 @@ impl Engine {
         self.inbound.half_set.insert(local, (before.stat.ctime, wanted.clone()));
         let read = match self.look_for(row) {
             Found::Present(stat) => {
-                let read = self.read_attributes((row.parent, &row.name), &stat, Some(before));
+                let read = self.read_attributes(row.parent, &row.name, &stat, Some(before));
                 read.ok().map(|read| (stat, read))
             }
             Found::Absent | Found::Unknown(_) => None,
         };
         let Some((stat, read)) = read else {
-            // That look may come only in the next run.
+            // The file cannot be read now, and the next look may come only in the next run.
             self.save_half_set();
             return None;
         };
         // A user may have written to a file meanwhile.
-        let body = before.body.clone().filter(|_| stat.kind != Kind::File);
+        let body = if stat.kind == Kind::File { None } else { before.body.clone() };
         let seen = self.seen(stat, body, Some(before)).with(Some(read.attached));
         let common = partly_set(&base.view.attributes, wanted, &seen.attributes());
         if common == base.view.attributes {
@@ -263,17 +283,18 @@ impl Engine {
     pub(super) fn check_before_replacing(
         &mut self,
         dir: &Dir,
-        at: (LocalId, &Name),
+        parent: LocalId,
+        name: &Name,
         seen: &Seen,
     ) -> Result<(), FolderError> {
-        let now = dir.stat(at.1)?;
+        let now = dir.stat(name)?;
         if !now.same_content_hint(&seen.stat) {
             return Ok(());
         }
         if (now.mode, now.ids()) != (seen.stat.mode, seen.stat.ids()) {
-            return Err(FolderError::Unstable(dir.path().join(at.1)));
+            return Err(FolderError::Unstable(dir.path().join(name)));
         }
-        self.check_no_unseen_edit(dir, at, seen, &now)
+        self.check_no_unseen_edit(dir, parent, name, seen, &now)
     }
 
     /// Fails if a user changed attributes that the watcher has not reported yet. That edit goes first: setting the
@@ -281,15 +302,17 @@ impl Engine {
     fn check_no_unseen_edit(
         &mut self,
         dir: &Dir,
-        at: (LocalId, &Name),
+        parent: LocalId,
+        name: &Name,
         seen: &Seen,
         now: &Stat,
     ) -> Result<(), FolderError> {
+        // Any change of attributes moves the change time.
         if now.ctime == seen.stat.ctime {
             return Ok(());
         }
-        let path = dir.path().join(at.1);
-        match self.read_attributes(at, now, Some(seen)) {
+        let path = dir.path().join(name);
+        match self.read_attributes(parent, name, now, Some(seen)) {
             Ok(read) if read.attached.xattrs == seen.xattrs => Ok(()),
             Ok(_) | Err(AttributesUnknown::Changed) => Err(FolderError::Unstable(path)),
             Err(AttributesUnknown::Failed(errno)) => Err(FolderError::from_errno(path, errno)),
@@ -322,7 +345,8 @@ fn change_xattrs(
     Ok(wanted.also_in(if found.is_denied { &seen.xattrs } else { &found.kept.xattrs }))
 }
 
-/// The attributes `before`, with each of those in `wanted` that the disk shows.
+/// The attributes that disk and log have in common after an interrupted attempt: `before`, with each of those in
+/// `wanted` that the disk shows. Any other difference on the disk stays an edit.
 fn partly_set(before: &Attributes, wanted: &Attributes, shown: &Attributes) -> Attributes {
     let mut names: Vec<_> =
         before.xattrs.iter().chain(wanted.xattrs.iter()).map(Xattr::name).collect();
@@ -336,9 +360,9 @@ fn partly_set(before: &Attributes, wanted: &Attributes, shown: &Attributes) -> A
             let _ = xattrs.push(name.to_vec(), value.to_vec());
         }
     }
-    // An access list is removed while the group has no rights.
+    // While an access list is removed, the group briefly has no rights. That mode is the engine's too.
     let is_mode_set = shown.mode == wanted.mode
-        || before.xattrs.has_lists() && shown.mode == with_group(wanted.mode, 0);
+        || (before.xattrs.has_lists() && shown.mode == with_group(wanted.mode, 0));
     Attributes {
         mode: if is_mode_set { shown.mode } else { before.mode },
         mtime: if shown.mtime == wanted.mtime { wanted.mtime } else { before.mtime },

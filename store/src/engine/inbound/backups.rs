@@ -1,5 +1,8 @@
 //! Keeps edits from being hidden in backups.
 //!
+//! `sed -i.bak` and many editors rename a file only to keep its old content, and write a new one, its *successor*, at
+//! the name. An edit that another host makes at the same time follows the renamed file, where nobody would look for it.
+//!
 //! An edit is *carried* if a rename of its file, or of a directory above, did not know of it. If another file has or
 //! gets the path at which it was made, it is in conflict with that file ([`crate::agreed::backups`]). The log sees this
 //! by itself only if the file was renamed and its successor is there already. Otherwise the host that came second
@@ -9,6 +12,8 @@
 //! |---|---|---|
 //! | rename | edit | edited: the edit is older than the rename on its disk, or the file was open then |
 //! | edit | rename | renamed: the edit had not arrived on its disk |
+//!
+//! The log has the operations for this only from `Level::RULES` on, so nothing is noted below that level.
 
 use pickbox_fs::lease::Lease;
 use pickbox_fs::{Dir, Found};
@@ -57,7 +62,8 @@ impl Engine {
         }
     }
 
-    /// The note for the rename of a row, if that makes a backup.
+    /// The note for the rename of a row, if that makes a backup: a file has taken the old name, or the new name is like
+    /// `x.bak`. The note has the content that the user saw, so that the log can tell whether an edit came in between.
     pub(in crate::engine) fn backup_note(
         &mut self,
         row: &Placed,
@@ -86,36 +92,45 @@ impl Engine {
         Ok(parent.map(|parent| Location { parent: Parent::Id(parent), name, path: path.clone() }))
     }
 
+    /// The directory that the log has at a path. The root is the only one without a record.
     fn directory_in_log(&self, path: &RelPath) -> Result<Option<FileId>, Fatal> {
         let Some(id) = self.index.resolve(path)? else { return Ok(None) };
-        Ok(self.index.record(id)?.is_none_or(|it| it.body == Body::Directory).then_some(id))
+        Ok(self.index.record(id)?.is_none_or(|record| record.body == Body::Directory).then_some(id))
     }
 
-    /// This disk has followed a rename: the file of `row` is at `name` in `dir` now. Call this before the row changes.
+    /// Notes the edits that were under way when this disk followed a rename of the log. The file of `row` is at `name`
+    /// in `dir` now. Call this before the row changes, while it still has the former path.
     pub(super) fn rename_followed(
         &mut self,
         row: &Placed,
         dir: &Dir,
         name: &Name,
     ) -> Result<(), Fatal> {
-        let Some(base) = row.base.as_ref().filter(|_| self.index.level() >= Level::RULES) else {
+        if self.index.level() < Level::RULES {
             return Ok(());
-        };
+        }
+        let Some(base) = &row.base else { return Ok(()) };
         let Some(from) = self.path_of_row(row.parent)?.map(|above| above.join(&row.name)) else {
             return Ok(());
         };
-        // A conflict copy is listed already.
+        // A conflict copy is listed among the conflicts already, so an edit in it is not hidden.
         if self.index.record(base.id)?.is_none_or(|record| record.conflict_of.is_some()) {
             return Ok(());
         }
         let mut edited = Vec::new();
         if base.view.body == Body::Directory {
+            // Files that are open below the directory were opened by their former paths. In the order of bytes, `a.b`
+            // lies between `a` and `a/b`, so the range has to be filtered.
             let open = self.sightings.open_for_writing.range(&from..);
             let alike = open.take_while(|path| path.as_bytes().starts_with(from.as_bytes()));
             for path in alike.filter(|path| path.is_within(&from)) {
                 let file = self.resolve_local(path)?.map_or(Ok(None), |id| self.file_of(id))?;
-                edited.extend(file.map(|file| (file, path.clone())));
+                if let Some(file) = file {
+                    edited.push((file, path.clone()));
+                }
             }
+            // Closed files with unsent edits are recognised later: they are older than the rename, whose time is the
+            // parent's change time.
             if let Ok(stat) = dir.stat_self() {
                 self.inbound.carried.followed(stat.ctime, Departure { directory: base.id, from });
             }
@@ -132,9 +147,13 @@ impl Engine {
     fn is_being_edited(&self, row: &Placed, dir: &Dir, name: &Name, path: &RelPath) -> bool {
         let Some((seen, base)) = row.seen.as_ref().zip(row.base.as_ref()) else { return false };
         let writers = dir.open_read(name).ok().and_then(|file| file.writers());
-        // In this order: a program may write and close in between.
-        writers
-            .map_or_else(|| self.sightings.open_for_writing.contains(path), |it| it == Lease::Busy)
+        // A lease shows the writers. Where the file system cannot tell, the watcher's list has to do.
+        let is_open = writers.map_or_else(
+            || self.sightings.open_for_writing.contains(path),
+            |lease| lease == Lease::Busy,
+        );
+        // The look comes last: a program may write and close in between, and would escape both tests.
+        is_open
             || seen.body.as_ref() != Some(&base.view.body)
             || dir.look(name).may_be(|now| !now.same_content_hint(&seen.stat))
     }
@@ -158,18 +177,23 @@ impl Engine {
         Ok(())
     }
 
-    /// The log's version of a file takes the place of the one that `row` was based on. If a user of this host renamed a
-    /// directory above it after that version was made, the user has not seen it.
+    /// Checks whether the log's version of a file, which takes the place of the one that `row` was based on, is a
+    /// carried edit. It is if a user of this host renamed a directory above it after that version was made: the user
+    /// has not seen it.
     pub(super) fn edit_arrived(&mut self, row: &Placed) -> Result<(), Fatal> {
-        let Some(base) = row.base.as_ref().filter(|_| self.index.level() >= Level::RULES) else {
+        if self.index.level() < Level::RULES {
             return Ok(());
-        };
-        let Some(record) = self.index.record(base.id)?.filter(|it| it.body != base.view.body)
+        }
+        let Some(base) = &row.base else { return Ok(()) };
+        let Some(record) =
+            self.index.record(base.id)?.filter(|record| record.body != base.view.body)
         else {
             return Ok(());
         };
         let renames = self.inbound.carried.moved_here_after(record.made());
         let mut path = self.path_before(base.id, renames)?;
+        // The user's rename may not be in the log yet. Then the log still has the path at which the edit was made.
+        // Without pending work there is no such rename, which saves the search.
         let is_unsent = |row: &Placed, base: &Base| Ok(self.place_of(row)? != base.view.place);
         if path.is_none()
             && self.pending.active_count() > 0
@@ -206,8 +230,10 @@ impl Engine {
         }
         for (op, outcome) in change.ops.iter().zip(outcomes) {
             match (op, outcome) {
+                // The log made no copy. Asking again is of use only after the file or the path has changed.
                 (Op::CopyEdit { id, .. }, Outcome::Nothing) => self.inbound.carried.postpone(*id),
                 (Op::CopyEdit { id, .. }, _) => {
+                    // If more of the same edit follows, it replaces this copy instead of making another one.
                     let version = self.index.record(*id)?.map(|record| record.version);
                     self.inbound.carried.settled(*id, version);
                 }
@@ -217,6 +243,8 @@ impl Engine {
         Ok(())
     }
 
+    /// Follows a rename by a user of this host. A directory is remembered for the edits that arrive below it later. A
+    /// file carries an edit if the log has other bytes than the user saw.
     fn own_rename_applied(&mut self, touch: &Touched) -> Result<(), Fatal> {
         let (Some(from), Some(record)) = (touch.from.clone(), self.index.record(touch.id)?) else {
             return Ok(());
@@ -228,24 +256,30 @@ impl Engine {
             && self
                 .row(local)?
                 .and_then(|row| row.base)
-                .is_some_and(|it| it.view.body != record.body)
+                .is_some_and(|base| base.view.body != record.body)
         {
             self.inbound.carried.committed(touch.id, from, record.made());
         }
         Ok(())
     }
 
+    /// Checks whether an edit of this host, which was proposed for the path `at`, is carried. That is so if it was
+    /// under way when this disk followed a rename, if it is older than the rename of a directory above, or if this disk
+    /// has yet to follow a rename.
     fn own_edit_applied(&mut self, touch: &Touched, at: &RelPath) -> Result<(), Fatal> {
         let Some(local) = self.row_of(touch.id)? else { return Ok(()) };
         let mut path = self.inbound.carried.unfinished_at(touch.id).cloned();
         if let (None, Some(stat)) = (&path, self.seen_stat(local)?) {
-            // The rename of a directory leaves the change times of its files alone.
+            // The rename of a directory leaves the change times of its files alone, so the ctime is the time of the
+            // edit.
             path = self.path_before(touch.id, self.inbound.carried.followed_since(stat.ctime))?;
         }
         let is_behind = |_: &Placed, base: &Base| {
-            let record = self.index.record(base.id)?.filter(|it| it.conflict_of.is_none());
+            let record = self.index.record(base.id)?.filter(|record| record.conflict_of.is_none());
             Ok(record.is_some_and(|record| place_in_log(&record) != base.view.place))
         };
+        // The log has the file at another path than was proposed, because of a rename that is not placed here yet. The
+        // paths of a row in quarantine say nothing about where a user edited it.
         if path.is_none()
             && touch.path.as_ref() != Some(at)
             && self.path_of_row(local)?.is_some()
@@ -275,7 +309,7 @@ impl Engine {
             at = record.parent;
             above.push(at);
         }
-        let Some(oldest) = renames.filter(|it| above.contains(&it.directory)).last() else {
+        let Some(oldest) = renames.filter(|rename| above.contains(&rename.directory)).last() else {
             return Ok(None);
         };
         let paths = self.index.path_of(id)?.zip(self.index.path_of(oldest.directory)?);
@@ -289,9 +323,10 @@ impl Engine {
         test: impl Fn(&Placed, &Base) -> Result<bool, Fatal>,
     ) -> Result<bool, Fatal> {
         for _ in 0..DEPTH_MAX {
-            let Some(row) = self.tables()?.shared(at)?.filter(|_| at != LocalId::ROOT) else {
+            let Some(row) = self.tables()?.shared(at)? else { break };
+            if at == LocalId::ROOT {
                 break;
-            };
+            }
             if row.base.as_ref().map_or(Ok(false), |base| test(&row, base))? {
                 return Ok(true);
             }
@@ -300,11 +335,13 @@ impl Engine {
         Ok(false)
     }
 
-    /// Has the carried edits checked whose files or former paths an entry changed.
+    /// Marks the carried edits for a check whose files an entry has changed, or whose former paths may have got a
+    /// successor.
     pub(super) fn carried_touched(&mut self, touched: &[Touched]) {
         for touch in touched {
-            let is_new = touch.before.is_none() || touch.from.is_some();
-            self.inbound.carried.touched(touch.id, touch.path.as_ref().filter(|_| is_new));
+            let is_created_or_moved = touch.before.is_none() || touch.from.is_some();
+            let new_path = if is_created_or_moved { touch.path.as_ref() } else { None };
+            self.inbound.carried.touched(touch.id, new_path);
         }
     }
 
@@ -313,6 +350,8 @@ impl Engine {
         let mut ops = Vec::new();
         for id in self.inbound.carried.due() {
             let edit = self.inbound.carried.get(id).cloned();
+            // A copy is needed only while the edit is the file's current version and not listed as a conflict anyway.
+            // It is possible only if the log accepts the path.
             let current = edit.zip(self.index.record(id)?).filter(|(edit, record)| {
                 edit.made == Some(record.made())
                     && edit.path.checked().is_ok_and(|path| path.len() <= PATH_BYTES_MAX)
@@ -323,6 +362,7 @@ impl Engine {
                     let bytes = edit.path.as_bytes().len();
                     ops.push((Op::CopyEdit { id, path: edit.path, copied: edit.copied }, bytes));
                 }
+                // The path is empty so far. A successor may come much later.
                 Some((edit, _)) if !self.is_at(id, &edit.path)? => {
                     self.inbound.carried.postpone(id);
                 }

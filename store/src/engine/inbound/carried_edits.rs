@@ -1,4 +1,9 @@
-//! What this node remembers about edits that a rename took away from the path at which they were made.
+//! What this node remembers about *carried* edits: those that a rename took away from the path at which they were made.
+//!
+//! If one host renames `conf` to `conf.bak` and writes a new `conf`, another host's simultaneous edit ends up in the
+//! backup, unnoticed. So the path is remembered, and the edit gets a conflict copy once another file has that path.
+//! `backups.rs` finds such edits and stores this state. All lists are bounded. Forgetting an item loses no bytes, only
+//! the conflict copy or its listing.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -23,7 +28,8 @@ pub(super) struct CarriedEdit {
     pub(super) path: RelPath,
     /// The log entry that has it, while it may need a copy.
     pub(super) made: Option<Index>,
-    /// The version that was copied last.
+    /// The version that got a conflict copy last. If the edit goes on, that copy is replaced, so that there is only
+    /// one.
     pub(super) copied: VersionVector,
     /// Whether more of it may come from this disk: it is not sent yet, or its program has the file open.
     is_unfinished: bool,
@@ -40,17 +46,22 @@ pub(super) struct Departure {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(in crate::engine) struct CarriedEdits {
     edits: BTreeMap<FileId, CarriedEdit>,
-    /// Renames that this disk followed, with the file system's time of that.
+    /// Renames of the log that this disk followed, with the file system's time of that. A local edit below such a
+    /// directory that is older was made at the former path.
     followed: VecDeque<(Time, Departure)>,
-    /// Renames by users of this host, with their log entries.
+    /// Renames by users of this host, with their log entries. An earlier edit that arrives only afterwards was not seen
+    /// by the user.
     own: VecDeque<(Index, Departure)>,
-    /// Displaced edits that went back into the folder, by inode and birth time, with the file that each is an edit of.
+    /// *Late* edits: they reached a file just as it was replaced, and went back into the folder as new files. Each is
+    /// known by inode and birth time, and has the file that it is an edit of, so that the log can list the conflict.
     late: VecDeque<((u64, Time), FileId)>,
     /// The edits that may need a copy now.
     #[serde(skip)]
     due: BTreeSet<FileId>,
+    /// When the unfinished edits are checked next. Their files can be closed without any log entry.
     #[serde(skip)]
     check_ms: Option<u64>,
+    /// Whether the stored fields have changed since they were last written.
     #[serde(skip)]
     pub(super) is_unsaved: bool,
 }
@@ -63,7 +74,7 @@ fn push_recent<T>(recent: &mut VecDeque<T>, new: T) {
 }
 
 impl CarriedEdits {
-    /// After a start, everything is checked.
+    /// Prepares the stored state for a new run. What was due is not stored, so everything is checked.
     pub(super) fn resumed(mut self) -> Self {
         self.due = self.edits.keys().copied().collect();
         self.check_ms = self.edits.values().any(|edit| edit.is_unfinished).then_some(0);
@@ -79,7 +90,8 @@ impl CarriedEdits {
         self.get(id).filter(|edit| edit.is_unfinished).map(|edit| &edit.path)
     }
 
-    /// The edit of a file. An unfinished one keeps its first path.
+    /// The record for an edit of a file at `path`. An unfinished edit keeps its first path, since its program still
+    /// believes the file to be there. A finished one is replaced, since only the current version can need a copy.
     fn entry(&mut self, id: FileId, path: RelPath) -> &mut CarriedEdit {
         if self.edits.len() >= EDITS_MAX && !self.edits.contains_key(&id) {
             self.edits.pop_first();
@@ -114,7 +126,7 @@ impl CarriedEdits {
         self.change(id, |edit| edit.is_unfinished = false);
     }
 
-    /// Notes that the version in the log needs no copy any more, and whether it got one.
+    /// Notes that the version in the log needs no copy any more. `copied` is that version, if it got one.
     pub(super) fn settled(&mut self, id: FileId, copied: Option<VersionVector>) {
         self.due.remove(&id);
         self.change(id, |edit| {
@@ -125,6 +137,7 @@ impl CarriedEdits {
         });
     }
 
+    /// Changes the record of an edit, and drops it once it needs no copy and no more of it can come.
     fn change(&mut self, id: FileId, change: impl FnOnce(&mut CarriedEdit)) {
         let Some(edit) = self.edits.get_mut(&id) else { return };
         change(edit);
@@ -134,9 +147,12 @@ impl CarriedEdits {
         self.is_unsaved = true;
     }
 
-    /// Notes that an entry changed a file, and the path that it got by that.
+    /// Marks the edits that an entry may concern as due: the one of the file `id`, and those made at or below
+    /// `new_path`, where there may be another file now.
     pub(super) fn touched(&mut self, id: FileId, new_path: Option<&RelPath>) {
-        self.due.extend(self.edits.contains_key(&id).then_some(id));
+        if self.edits.contains_key(&id) {
+            self.due.insert(id);
+        }
         if let Some(path) = new_path {
             let below = self.edits.iter().filter(|(_, edit)| edit.path.is_within(path));
             self.due.extend(below.map(|(id, _)| *id));
@@ -172,24 +188,27 @@ impl CarriedEdits {
         ids
     }
 
+    /// Notes that this disk has followed the log's rename of a directory, at this time of the file system.
     pub(super) fn followed(&mut self, at: Time, departure: Departure) {
         push_recent(&mut self.followed, (at, departure));
         self.is_unsaved = true;
     }
 
+    /// Notes that a user of this host has renamed a directory, in this log entry.
     pub(super) fn moved_here(&mut self, at: Index, departure: Departure) {
         push_recent(&mut self.own, (at, departure));
         self.is_unsaved = true;
     }
 
-    /// The renames that this disk has followed since a time, the newest first.
+    /// The renames that this disk has followed since a time, the newest first. An equal time counts, because the clock
+    /// of a file system is coarse.
     pub(super) fn followed_since(&self, time: Time) -> impl Iterator<Item = &Departure> {
-        self.followed.iter().rev().take_while(move |(at, _)| *at >= time).map(|(_, it)| it)
+        self.followed.iter().rev().take_while(move |(at, _)| *at >= time).map(|(_, rename)| rename)
     }
 
     /// The renames of this host after a log entry, the newest first.
     pub(super) fn moved_here_after(&self, entry: Index) -> impl Iterator<Item = &Departure> {
-        self.own.iter().rev().take_while(move |(at, _)| *at > entry).map(|(_, it)| it)
+        self.own.iter().rev().take_while(move |(at, _)| *at > entry).map(|(_, rename)| rename)
     }
 
     /// Notes that the file with this metadata is a late edit of another one.
@@ -204,6 +223,7 @@ impl CarriedEdits {
         self.late.iter().find(|(inode, _)| *inode == (stat.ino, stat.btime)).map(|(_, of)| *of)
     }
 
+    /// Forgets that the file with this metadata is a late edit, as when the log has got it.
     pub(super) fn forget_late(&mut self, stat: &Stat) {
         self.is_unsaved |= self.late_edit_of(stat).is_some();
         self.late.retain(|(inode, _)| *inode != (stat.ino, stat.btime));

@@ -1,16 +1,21 @@
-//! The search for contents that no member has any more.
+//! The state of the search for contents that no member has any more.
+//!
+//! A file whose content is lost is reverted or deleted (`lost_contents.rs`), so a wrong verdict destroys data. Each
+//! search therefore asks all members, and counts only if all of them answer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use pickbox_raft_core::ids::NodeId;
 use pickbox_types::content_id::ContentId;
 
-/// A content counts as lost after this many searches in a row in which no member had it.
+/// A content counts as lost after this many searches in a row in which no member had it. One is not enough: the content
+/// may be moving between two places just when its member is asked.
 const ROUNDS: u32 = 2;
 
 /// The search that is under way.
 #[derive(Debug)]
 struct Asked {
+    /// Answers repeat this, so that a late answer to a former search does not count.
     number: u64,
     /// Contents that no member has, as far as the answers say.
     contents: BTreeSet<ContentId>,
@@ -24,13 +29,14 @@ pub(in crate::engine) struct ContentSearch {
     asked: Option<Asked>,
     /// Contents that no member had in the last search, and in how many searches in a row.
     doubtful: BTreeMap<ContentId, u32>,
+    /// The number of the last search.
     number: u64,
     /// When the next search begins, in milliseconds of this run.
     pub(super) next_ms: u64,
 }
 
 impl ContentSearch {
-    /// Begins a search among these members. Returns its number.
+    /// Begins a search among these members, in place of one that is still unanswered. Returns its number.
     pub(super) fn begin(&mut self, contents: BTreeSet<ContentId>, members: &[NodeId]) -> u64 {
         self.number += 1;
         let silent = members.iter().copied().collect();
@@ -38,7 +44,7 @@ impl ContentSearch {
         self.number
     }
 
-    /// Takes in the answer of a member: the contents that it does not have.
+    /// Takes in the first answer of a member to the current search: the contents that it does not have.
     pub(super) fn answer(&mut self, from: NodeId, number: u64, lacking: &BTreeSet<ContentId>) {
         if let Some(asked) = self.asked.as_mut().filter(|asked| asked.number == number)
             && asked.silent.remove(&from)
@@ -53,6 +59,7 @@ impl ContentSearch {
         let is_over = |asked: &mut Asked| asked.silent.is_empty();
         let Some(Asked { contents, .. }) = self.asked.take_if(is_over) else { return Vec::new() };
         let rounds = |content| self.doubtful.get(&content).copied().unwrap_or_default() + 1;
+        // A content that some member had this time drops out, so its count starts again.
         self.doubtful = contents.into_iter().map(|content| (content, rounds(content))).collect();
         let lost = self.doubtful.iter().filter(|(_, rounds)| **rounds >= ROUNDS);
         lost.map(|(content, rounds)| (*content, *rounds)).collect()

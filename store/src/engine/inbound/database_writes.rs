@@ -1,4 +1,8 @@
-//! The [writes into open databases](super::in_place) that are under way.
+//! The list of [writes into open SQLite databases](super::in_place) that are under way on other threads.
+//!
+//! An open database cannot be exchanged for a new file, so the changed pages are written into it. Until that has ended,
+//! the engine must not read or place the file, nor remove the staged version that is the source. Afterwards a second
+//! job *restores* the former version in that staged file, for the history.
 
 use std::time::Duration;
 
@@ -26,11 +30,13 @@ pub(super) struct WriteTarget {
 }
 
 impl WriteTarget {
+    /// Whether this metadata is of the inode that is written. A user may have put another file at its name.
     pub(super) fn is_file(&self, stat: &Stat) -> bool {
         self.row.seen.as_ref().is_some_and(|seen| seen.stat.same_inode(stat))
     }
 
-    /// Whether a later row of the database has the same permissions.
+    /// Whether a later row of the database has the same owner and permissions. If not, a user has changed them during
+    /// the write, and the log's attributes must not overwrite that.
     pub(super) fn has_rights_of(&self, later: &Placed) -> bool {
         self.row.seen.as_ref().zip(later.seen.as_ref()).is_some_and(|(then, now)| {
             then.stat.ids() == now.stat.ids() && then.attributes().has_rights_of(&now.attributes())
@@ -45,10 +51,11 @@ pub(super) struct FormerVersion {
     pub(super) content: ContentId,
 }
 
-/// At most one write for each database.
+/// The running jobs. There is at most one write for each database.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct DatabaseWrites {
     running: Vec<(WriteTarget, Background<WriteResult>)>,
+    /// Jobs that restore a former version. Each returns whether the file is complete.
     restoring: Vec<(FormerVersion, Background<bool>)>,
 }
 
@@ -61,10 +68,12 @@ impl DatabaseWrites {
         self.restoring.push((former, job));
     }
 
+    /// Removes a write that has ended, waiting up to `patience` for each.
     pub(super) fn take_ended(&mut self, patience: Duration) -> Option<(WriteTarget, WriteResult)> {
         take_done(&mut self.running, patience)
     }
 
+    /// Removes a restoring job that has ended, waiting up to `patience` for each.
     pub(super) fn take_restored(&mut self, patience: Duration) -> Option<(FormerVersion, bool)> {
         take_done(&mut self.restoring, patience)
     }
@@ -78,12 +87,12 @@ impl DatabaseWrites {
         self.running.iter().any(|(target, _)| target.id == id)
     }
 
-    /// Whether this file is being written, so that its bytes are no edit and no version.
+    /// Whether this file is being written. Its bytes are a mixture then, and neither an edit nor a version.
     pub(in crate::engine) fn writes_to(&self, stat: &Stat) -> bool {
         self.running.iter().any(|(target, _)| target.is_file(stat))
     }
 
-    /// Whether a write reads the file with this name in staging.
+    /// Whether a write reads the file with this name in staging, so that it must stay.
     pub(in crate::engine) fn reads(&self, name: &Name) -> bool {
         self.running.iter().any(|(target, _)| target.staged.name == *name)
     }

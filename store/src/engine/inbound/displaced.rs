@@ -1,4 +1,8 @@
-//! Files in quarantine: their names there, and whether they are complete and free of writers.
+//! Helpers for files that have left the folder: their names in quarantine, and whether they may go to the history.
+//!
+//! A file is *displaced* when a new version replaces it or the log deletes it. A program may still have it open, or
+//! have written to it at the last moment. It waits in *quarantine*, a directory beside the folder, until both are ruled
+//! out.
 
 use pickbox_fs::lease::Lease;
 use pickbox_fs::{Dir, File, FolderError};
@@ -18,16 +22,20 @@ use crate::placed::{LocalId, Placed};
 pub(super) enum Writers {
     None,
     Some,
+    /// The file system cannot tell. Callers keep such a file for a while.
     Unknown,
 }
 
-/// Whether a program may have written a file since its content was known.
+/// Whether a program may have written a file since its content was known. If none has, unexpected bytes are corruption,
+/// and must not be sent as an edit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::engine) enum Written {
     No,
     Maybe,
 }
 
+/// Asks the kernel, by a lease, whether a program has a file open for writing. A file that cannot be opened counts as
+/// having no writer.
 pub(super) fn writers(dir: &Dir, name: &Name) -> Writers {
     match dir.open_read(name).map(|file| file.lease()) {
         Ok(Lease::Busy) => Writers::Some,
@@ -36,8 +44,9 @@ pub(super) fn writers(dir: &Dir, name: &Name) -> Writers {
     }
 }
 
-/// Whether a displaced small file has the content that its stat suggests. Two writes within a tick of the clock look
-/// alike (trap T18). Small files are read, which costs no more than the test for writers.
+/// Whether a displaced file has the content that its metadata suggests. Two writes within a tick of the clock look
+/// alike, so small files are read, which costs no more than the test for writers. Reading a large one would hold up the
+/// engine, so its metadata has to do.
 pub(super) fn verifies(dir: &Dir, name: &Name, content: ContentId, size: u64) -> bool {
     if size > INLINE_BYTES_MAX {
         return true;
@@ -49,7 +58,8 @@ pub(super) fn verifies(dir: &Dir, name: &Name, content: ContentId, size: u64) ->
     }
 }
 
-/// The metadata of an open file, if it has no [`writers`] and [`verifies`].
+/// The metadata of an open file, if it certainly has no writer and passes the test of [`verifies`]. This is the quick
+/// way to the history, so any doubt gives `None`, and the file is judged in quarantine.
 pub(super) fn stat_if_closed_with(
     dir: &Dir,
     name: &Name,
@@ -67,20 +77,22 @@ pub(super) fn stat_if_closed_with(
     content.names(&data?).then_some(stat)
 }
 
-/// Whether a displaced file was replaced because it could not be read.
+/// Whether a displaced file was replaced because the disk could not read it.
 pub(super) fn was_unreadable(row: &Placed) -> bool {
     let body = row.base.as_ref().map(|base| &base.view.body);
     matches!(body, Some(Body::File { content: UNREADABLE, .. }))
 }
 
-/// The name in quarantine for a row of a run. It has the file and its former name, as far as they are known, so that the
-/// file finds its way back even if the row is lost.
+/// The name in quarantine for a row: `q.RUN.ROW[-FILE][.NAME]`. Run and row make it unique. It has the file of the log
+/// and the former name (`stood`), as far as they are known, so that the file finds its way back even if the row is
+/// lost. A long name loses its end.
 pub(in crate::engine) fn kept_name(
-    (run, row): (Incarnation, LocalId),
+    run: Incarnation,
+    row: LocalId,
     file: Option<FileId>,
     stood: Option<&Name>,
 ) -> Name {
-    let file = file.map(|it| format!("-{}-{}-{}", it.epoch, it.index, it.ordinal));
+    let file = file.map(|id| format!("-{}-{}-{}", id.epoch, id.index, id.ordinal));
     let kept = format!("q.{run}.{}{}", row.get(), file.unwrap_or_default());
     let Some(stood) = stood else { return Name::made(kept) };
     let mut bytes = [kept.as_bytes(), b".", stood.as_bytes()].concat();
@@ -100,7 +112,8 @@ pub(super) fn former_name(kept: &Name) -> Name {
     stood.and_then(|bytes| Name::new(bytes).ok()).unwrap_or_else(|| kept.clone())
 }
 
-/// The row of a file of the log that goes to quarantine until its own name is free.
+/// The row of a file of the log that goes to quarantine until its own name is free. Its base gets the new place too. So
+/// the move is not proposed as a user's rename, and the difference from the log brings the file back.
 pub(super) fn evicted(mut row: Placed, kept: Name) -> Placed {
     row.parent = LocalId::QUARANTINE;
     row.name = kept.clone();
@@ -122,7 +135,7 @@ mod tests {
         ) {
             let file = ordinal.map(|ordinal| FileId { ordinal, ..FileId::ROOT });
             let stood = Name::new(stood).unwrap();
-            let kept = kept_name((Incarnation::new(17), LocalId::ROOT), file, Some(&stood));
+            let kept = kept_name(Incarnation::new(17), LocalId::ROOT, file, Some(&stood));
             assert_eq!(former_file(&kept), file);
             assert!(stood.as_bytes().starts_with(former_name(&kept).as_bytes()));
         }

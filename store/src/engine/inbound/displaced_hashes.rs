@@ -1,4 +1,8 @@
 //! Hashes large displaced files, a part at a time, so that the engine stays responsive whatever their size.
+//!
+//! A displaced file has come out of the folder in exchange for a new version. If its time has changed, it may be an
+//! edit, or may only have been touched. Comparing it with the versions of the log avoids a conflict copy with equal
+//! bytes.
 
 use std::collections::BTreeMap;
 
@@ -19,10 +23,12 @@ const PIECE_BYTES: usize = 256 * 1024;
 #[derive(Debug, Default)]
 pub(super) struct DisplacedHashes(BTreeMap<LocalId, Begun>);
 
+/// A file that is hashed up to `offset`.
 #[derive(Debug)]
 struct Begun {
     stat: Stat,
     offset: u64,
+    /// One check for each content, since contents can be named by different kinds of hash.
     checks: Vec<ContentCheck>,
 }
 
@@ -35,11 +41,13 @@ pub(super) enum Hashed {
     Unknown,
     /// Another step is needed.
     InPart,
+    /// A read has failed.
     Unreadable,
 }
 
 impl DisplacedHashes {
-    /// Compares the next part of a file with these contents. If its `stat` has changed, this starts over.
+    /// Compares the next part of a file with these contents. If its `stat` has changed, the part that was hashed may
+    /// have been written since, so this starts over.
     pub(super) fn step(
         &mut self,
         id: LocalId,
@@ -74,7 +82,7 @@ impl DisplacedHashes {
         Hashed::InPart
     }
 
-    /// Keeps the files for which this is true.
+    /// Forgets the progress of all rows but those for which `is_kept` is true, such as those still in quarantine.
     pub(super) fn retain(&mut self, mut is_kept: impl FnMut(LocalId) -> bool) {
         self.0.retain(|id, _| is_kept(*id));
     }

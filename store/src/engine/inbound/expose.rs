@@ -1,4 +1,11 @@
 //! Moves a new version from staging into the folder: to a free name, or in exchange for the old version.
+//!
+//! Staging is a directory beside the folder, so programs never see half a file. No step overwrites: a user may create
+//! or edit a file at any moment. A free name is taken with `RENAME_NOREPLACE`, and a replaced file is examined after it
+//! has come out.
+//!
+//! Before each rename, the future row is written to the journal as an *intent*. Without it, a start after a kill would
+//! take the new file for a user's edit. A step that gives up *unstages* its file, so that none is left behind.
 
 use pickbox_fs::{Dir, FolderError, Found, Properties};
 use pickbox_types::content_id::ContentId;
@@ -25,18 +32,22 @@ impl Engine {
     /// Places a file that has no row on this disk.
     pub(in crate::engine) fn place_new(&mut self, id: FileId, record: &Record) -> Placing<()> {
         let parent = self.directory(record.parent)?;
+        // A user here may be between the two renames of `mv site old; mv new site`.
         self.await_swap(parent, record)?;
         let dir = self.dir_step(parent)?;
+        // An SQLite connection may have made an empty file at this name. That file must be filled and not replaced.
         if self.fill_empty_file(parent, &dir, id, record)? {
             return Ok(());
         }
         if self.row_at(parent, &record.name)?.is_some_and(|(_, row)| row.base.is_some())
             && self.lacks_bytes(id)?
         {
-            // The file that has the name keeps it until the content is here.
+            // The file that has the name keeps it until the content is here, or the name would be empty for the whole
+            // transfer. Staging starts the fetch, and fails with the reason to wait.
             let staged = self.stage_new(id, record)?;
             self.unstage(&staged);
         }
+        // A directory that is at the name already becomes the log's, with all its entries.
         if let Some(joined) = self.free_name(parent, &record.name, Some((id, record)))? {
             return self.join_directory(joined, id, record);
         }
@@ -53,16 +64,19 @@ impl Engine {
         id: FileId,
         record: &Record,
     ) -> Placing<()> {
-        let of = self.properties_of(id, record)?;
+        let properties = self.properties_of(id, record)?;
         let is_labelled = self.disk.folder.is_labelled();
         let mut staged = self.stage_new(id, record)?;
-        match self.disk.staging.inherit_from_directory(&staged.name, &of, dir, is_labelled) {
+        // A rename does not give a file the group and security label that it would get if it were created there.
+        match self.disk.staging.inherit_from_directory(&staged.name, &properties, dir, is_labelled)
+        {
             Ok(None) => {}
             Ok(Some(ids)) => staged.stat.gid = ids.gid,
             Err(error) => return self.not_exposed(&staged, error, parent, &record.name),
         }
         let row = self.new_row(parent, id, record, &staged);
         self.note_intent(local, &row).inspect_err(|_| self.unstage(&staged))?;
+        // SQLite would apply the leftover journal of a former database to the new one.
         self.clear_name_for(dir, id, record);
         match self.disk.staging.rename_no_replace(&staged.name, dir, &record.name) {
             Ok(()) => {
@@ -73,8 +87,8 @@ impl Engine {
         }
     }
 
-    /// Makes a directory again whose deletion is held, because another node edited or made something below it. That
-    /// wins over its deletion, whatever is decided about the other held deletions.
+    /// Makes a directory again whose deletion awaits approval, because another node edited or made something below it.
+    /// That wins over its deletion, whatever is decided about the other held deletions.
     pub(super) fn revive(&mut self, local: LocalId, id: FileId) -> Placing<()> {
         let Some(record) = self.index.record(id)? else { return Err(WaitReason::Retry.into()) };
         let Some(parent) = self.row_of(record.parent)? else {
@@ -90,7 +104,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Writes the row of a file that was just moved into the folder, with its state on the disk.
+    /// Writes the row of a file that was just moved into the folder. `made` is the metadata that the engine gave it.
     pub(super) fn placed_at(
         &mut self,
         local: LocalId,
@@ -102,17 +116,22 @@ impl Engine {
         if let (Some(seen), Found::Present(stat)) = (&mut row.seen, dir.look(&row.name))
             && stat.same_content_hint(&made)
         {
+            // Attributes that the file system could not store are noted as such, so that they are not sent as an edit.
+            // Any difference between `made` and `stat` is a user's.
             let mut as_made = Seen { stat: made, ..seen.clone() };
             if let Some(base) = &row.base {
                 let wanted = &base.view.attributes;
                 as_made = as_made.placed_with(wanted, &self.as_held(&wanted.xattrs));
             }
             *seen = self.seen(stat, as_made.body.clone(), Some(&as_made));
+            // The content is known, so the first scan need not read the file back.
             self.lifecycle.racy.was_placed(local, &stat);
         }
+        // The next checkpoint syncs it.
         self.lifecycle.unsynced.insert(local);
         self.inbound.placed_count += 1;
         self.set_row(local, Some(&row))?;
+        // If it is a directory, other ignore rules may apply below it now.
         self.rules_moved(&row);
         self.settle_touched(local, &row)?;
         Ok(())
@@ -135,26 +154,23 @@ impl Engine {
             return Ok(());
         };
         let dir = self.dir_step(row.parent)?;
+        // A standby may write only the changed blocks into the file. Then this returns early, with a reason to wait.
         self.patch_in_place(local, &row, id, record, &dir)?;
-        let mut of = self.properties_of(id, record)?;
-        let mut staged = self.stage_any(id, record).inspect_err(|why| {
-            if let (WaitReason::Content(_), Some(basis)) = (why, large_content(&old_base.view.body))
-                && !large_content(&record.body).is_some_and(ContentId::is_tree)
-            {
-                // Before the fetch, which may be among the messages already.
-                self.out.push_front(Outgoing::Content(ContentCommand::Basis(basis)));
-            }
-        })?;
+        let mut properties = self.properties_of(id, record)?;
+        let mut staged = self
+            .stage_any(id, record)
+            .inspect_err(|why| self.offer_as_basis(why, &old_base, record))?;
         if old_seen.owner.is_some() {
             // If the log has no owner, this one was restored away, set aside or found at an adoption. The new version
             // must not inherit it: it belongs to the daemon's user, as on the other nodes.
-            of.owner.get_or_insert(staged.stat.ids());
+            properties.owner.get_or_insert(staged.stat.ids());
         }
-        let at = (&*dir, &row.name);
         let ready = self
-            .inherit_rights(&mut staged, at, &old_seen, &of)
-            .and_then(|()| self.keep_long_lists(&mut staged, at, &old_seen, record, &of))
-            .and_then(|()| self.check_before_replacing(&dir, (row.parent, &row.name), &old_seen));
+            .inherit_rights(&mut staged, &dir, &row.name, &old_seen, &properties)
+            .and_then(|()| {
+                self.keep_long_lists(&mut staged, &dir, &row.name, &old_seen, record, &properties)
+            })
+            .and_then(|()| self.check_before_replacing(&dir, row.parent, &row.name, &old_seen));
         if let Err(error) = ready {
             return self.not_exposed(&staged, error, row.parent, &row.name);
         }
@@ -169,6 +185,7 @@ impl Engine {
         }
         let cleared = self.clear_for_version(local, &row, id, record, &staged.name);
         let held = match cleared.inspect_err(|_| self.unstage(&staged))? {
+            // An open SQLite database must keep its inode: its connections would damage a file that took its name.
             Some(Cleared::Locked(locked)) => {
                 let target = WriteTarget { id, record: record.clone(), staged, row };
                 return self.write_in_place(*locked, target);
@@ -177,14 +194,18 @@ impl Engine {
             Some(Cleared::Checkpointed(_)) | None => None,
         };
         self.note_intent(local, &new).inspect_err(|_| self.unstage(&staged))?;
+        // This tells corruption from an edit later. It has to be asked now, because the exchange changes the ctime.
         let written = self.was_written(local, &row, &dir);
+        // A running git command would rename its own version over the new one, without having seen it.
         if let Some(reason) = self.await_git(&dir, row.parent, &row.name, &old_seen.stat)? {
             self.unstage(&staged);
             return Err(reason.into());
         }
         let database = self.swap(&dir, &row, held, &staged)?;
+        // The old file has the staged name now. If it is not as last seen, a user has edited it: its content is
+        // unknown.
         let out = self.disk.staging.look(&staged.name);
-        let was = new.base.as_ref().map(|base| base.view.place.clone());
+        let place = new.base.as_ref().map(|base| base.view.place.clone());
         let displaced = staged.name.clone();
         let expected = out.is_surely(|out| old_seen.stat.same_content_hint(out));
         let made = self.exposed_now(&staged, id, record);
@@ -192,14 +213,26 @@ impl Engine {
         let body = if expected { old_seen.body.clone() } else { None };
         let out = if let Found::Present(out) = out { out } else { old_seen.stat };
         let out = self.seen(out, body, Some(&old_seen));
+        // Such an edit is based on the old version, and belongs where the file is now.
         let base = Base {
-            view: View { place: was.unwrap_or(old_base.view.place), ..old_base.view },
+            view: View { place: place.unwrap_or(old_base.view.place), ..old_base.view },
             ..old_base
         };
         if !self.retire_database(local, database, &displaced, &out, Some(&base))? {
             self.retire(&displaced, &out, Some(base), written)?;
         }
         Ok(())
+    }
+
+    /// Tells the content worker which large version is here, if the next one has to be fetched: the chunks that both
+    /// share need not travel. A version that is named by a tree comes as a patch instead of in chunks.
+    fn offer_as_basis(&mut self, why: &WaitReason, old: &Base, record: &Record) {
+        if let (WaitReason::Content(_), Some(basis)) = (why, large_content(&old.view.body))
+            && !large_content(&record.body).is_some_and(ContentId::is_tree)
+        {
+            // Before the fetch, which may be among the messages already.
+            self.out.push_front(Outgoing::Content(ContentCommand::Basis(basis)));
+        }
     }
 
     /// Does the exchange itself. If the file is a database, its side files leave with it.
@@ -222,23 +255,28 @@ impl Engine {
         }
         self.reattach_database(database);
         match swapped {
+            // A program opened the database at that moment, so the exchange was taken back.
             Ok(_) => self.unstage(staged),
             Err(error) => self.not_exposed(staged, error, row.parent, &row.name)?,
         }
         Err(WaitReason::DatabaseInUse(DatabaseWait::Moment, None).into())
     }
 
-    /// Gives a staged file what the log does not say of the file that it replaces.
+    /// Gives a staged file the owner, access lists and attributes of the file at `name` that it replaces, as far as the
+    /// log does not know them. They exist only on this host, and each new version would otherwise erase them.
     fn inherit_rights(
         &self,
         staged: &mut Staged,
-        (dir, name): (&Dir, &Name),
+        dir: &Dir,
+        name: &Name,
         old: &Seen,
         wanted: &Properties,
     ) -> Result<(), FolderError> {
         let inherited =
             self.disk.staging.inherit(&staged.name, wanted, dir, name, &old.stat, &old.xattrs)?;
         if let Some(ids) = inherited.owner {
+            // An owner that is neither the last seen one nor the staged one is a user's unreported change, and must be
+            // sent.
             staged.has_users_owner = ids != old.stat.ids() && ids != staged.stat.ids();
             staged.stat.uid = ids.uid;
             staged.stat.gid = ids.gid;
@@ -252,12 +290,13 @@ impl Engine {
     fn keep_long_lists(
         &self,
         staged: &mut Staged,
-        at: (&Dir, &Name),
+        dir: &Dir,
+        name: &Name,
         old: &Seen,
         record: &Record,
         wanted: &Properties,
     ) -> Result<(), FolderError> {
-        if let Some(kept) = with_long_lists(at, old, record, wanted)? {
+        if let Some(kept) = with_long_lists(dir, name, old, record, wanted)? {
             staged.stat = self.disk.staging.set_properties_ours(&staged.name, kept)?;
             staged.has_users_attributes = true;
         }
@@ -302,7 +341,8 @@ impl Engine {
         self.examine_and_wait(error, parent, name)
     }
 
-    /// The row of a new file that is as the log has it.
+    /// The row that a staged file gets in the folder. Its base is the log's version. Whatever it has inherited from a
+    /// user appears only in `seen`, and so is sent as an edit.
     pub(super) fn new_row(
         &mut self,
         parent: LocalId,

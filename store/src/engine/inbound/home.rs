@@ -1,5 +1,9 @@
-//! Where a file in quarantine belongs. Its directory may have been deleted since it left the folder, and so may those
-//! above. A [`Home`] then names each of them with its access rights: no other directory stands in for a missing one.
+//! Where a file in quarantine belongs: its *home*.
+//!
+//! Quarantine is a directory beside the folder. A file there has left the folder, and has to go back if a user edited
+//! it. Its directory may have been deleted since, and so may those above. A [`Home`] then names each of them with its
+//! access rights, so that they can be made again. No other directory stands in for a missing one: it might show a
+//! private file to more users.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +20,7 @@ use crate::placed::{LocalId, Placed};
 
 /// The private directory, at the top of the folder, for files whose directory is not known any more.
 pub const LOST_AND_FOUND: &str = "pickbox-lost+found";
-/// The mode of a directory whose former rights are not known.
+/// The mode of a directory whose former rights are not known. It may have been private.
 const PRIVATE_MODE: u16 = 0o700;
 
 /// The most deleted directories that are remembered.
@@ -65,11 +69,12 @@ impl Engine {
     /// Remembers the directories that a change deletes, as long as a home may lead through them.
     pub(super) fn note_deleted_directories(&mut self, touched: &[Touched]) {
         let DeletedDirectories(deleted) = &mut self.inbound.deleted_directories;
+        // From that level on the history has them, and with nothing in quarantine no home is asked for.
         if self.index.level() >= Level::LISTS || self.pending.quarantined().next().is_none() {
             return deleted.clear();
         }
         for touch in touched.iter().filter(|touch| touch.after.is_none()) {
-            if let Some(last) = touch.before.as_ref().filter(|it| it.body == Body::Directory)
+            if let Some(last) = touch.before.as_ref().filter(|last| last.body == Body::Directory)
                 && deleted.len() < DELETED_MAX
             {
                 let parent = Trace::File(last.parent);
@@ -79,6 +84,7 @@ impl Engine {
         }
     }
 
+    /// Where a file or directory is, or was when the log deleted it.
     fn last_place(&self, of: &Trace) -> Result<Option<LastPlace>, Fatal> {
         if let Trace::File(id) = of
             && let Some(place) = self.inbound.deleted_directories.0.get(id)
@@ -97,6 +103,7 @@ impl Engine {
     pub(super) fn home_on_disk(&self, id: LocalId, row: &Placed) -> Result<Home<LocalId>, Fatal> {
         self.home(row, LocalId::ROOT, |file| {
             let Some(local) = self.row_of(file)? else { return Ok(None) };
+            // A directory cannot return into one that is below itself.
             let is_usable = self.is_directory(local)? && !self.rows().is_within(local, id)?;
             Ok(is_usable.then_some(local))
         })
@@ -111,7 +118,10 @@ impl Engine {
         let mut names = Vec::new();
         let mut at = id;
         let top = loop {
-            let Some(row) = self.row(at)?.filter(|_| names.len() < DEPTH_MAX) else { break None };
+            let Some(row) = self.row(at)? else { break None };
+            if names.len() >= DEPTH_MAX {
+                break None;
+            }
             if row.parent == LocalId::QUARANTINE {
                 break self.home_path_in_log(&row)?;
             }
@@ -121,7 +131,7 @@ impl Engine {
         Ok(top.map(|top| top.join_all(names.iter().rev())))
     }
 
-    /// The path of [`Self::home_in_log`].
+    /// The path in the log's tree at which a row in quarantine belongs.
     pub(in crate::engine) fn home_path_in_log(
         &self,
         row: &Placed,
@@ -130,6 +140,8 @@ impl Engine {
         Ok(self.index.path_of(home.top)?.map(|top| home.path_from(top)))
     }
 
+    /// Climbs from a former place of a row through deleted directories, up to the first for which `existing` has an id.
+    /// If no place leads to one, the home is in [`LOST_AND_FOUND`].
     fn home<Id: Copy>(
         &self,
         row: &Placed,
@@ -156,16 +168,19 @@ impl Engine {
         Ok(Home { top: root, missing, name: former_name(&row.name) })
     }
 
-    /// The places that a row in quarantine may return to, the best first. A displaced file prefers the one that it came
-    /// from, unless that directory is gone and the file lives on in another.
+    /// The places that a row in quarantine may return to, the best first. One is the file's last place in the log. A
+    /// displaced file, which a new version or a deletion took out of the folder, prefers the place where its user
+    /// edited it, unless that directory is gone and the file lives on in another.
     fn former_places(&self, row: &Placed) -> Result<Vec<(Trace, Name)>, Fatal> {
+        // If the base is lost, the name in quarantine may still tell the file.
         let Some(file) = row.base.as_ref().map(|base| base.id).or_else(|| former_file(&row.name))
         else {
             return Ok(Vec::new());
         };
         let last = self.last_place(&Trace::File(file))?;
         let mut places: Vec<_> = last.into_iter().map(|last| (last.parent, last.name)).collect();
-        if let Some(base) = row.base.as_ref().filter(|_| row.is_displaced())
+        if let Some(base) = &row.base
+            && row.is_displaced()
             && let Some(parent) = base.view.place.parent
             && (self.is_logged_directory(parent)? || self.index.record(file)?.is_none())
         {
@@ -176,6 +191,6 @@ impl Engine {
 
     fn is_logged_directory(&self, id: FileId) -> Result<bool, Fatal> {
         Ok(id == FileId::ROOT
-            || self.index.record(id)?.is_some_and(|it| it.body == Body::Directory))
+            || self.index.record(id)?.is_some_and(|record| record.body == Body::Directory))
     }
 }

@@ -1,7 +1,11 @@
-//! Versions that are written into an open SQLite database.
+//! Writes a new version into an SQLite database that programs have open.
 //!
-//! Another thread writes. If that takes long, the engine goes on, and neither reads nor places that file until the write
-//! has ended.
+//! Such a file cannot be exchanged like others: a connection to the replaced file would take the journal of the new one
+//! for its own, and apply and delete it. So the changed pages are copied from the staged version, under SQLite's locks.
+//! The staged file is then turned into the former version, for the history.
+//!
+//! Another thread writes. If that takes long, the engine goes on, and neither reads nor places that file until the
+//! write has ended.
 
 use std::time::Duration;
 
@@ -28,8 +32,9 @@ const FORMER_DATABASE: &str = "t.draft.database";
 const PATIENCE: Duration = Duration::from_millis(100);
 
 impl Engine {
-    /// Writes a new database into the empty file that a connection has made at its name. That file is not in the log, because
-    /// it was never closed. Returns whether there is such a file.
+    /// Writes a new database into the empty file that a connection has made at its name. That file is not in the log,
+    /// because it was never closed. Returns false if this is not such a case, and the file is to be placed like any
+    /// other.
     pub(super) fn fill_empty_file(
         &mut self,
         parent: LocalId,
@@ -37,12 +42,13 @@ impl Engine {
         id: FileId,
         record: &Record,
     ) -> Placing<bool> {
-        let content = content_of(Some(record)).filter(|_| self.may_bring_database(id, record));
-        let found = content
-            .and_then(|content| Some((content, DatabaseStamp::of(dir, &record.name).present()?)));
-        let Some((content, stamp)) = found.filter(|(_, stamp)| is_empty(&stamp.database)) else {
+        let Some(content) = content_of(Some(record)) else { return Ok(false) };
+        if !self.may_bring_database(id, record) {
             return Ok(false);
-        };
+        }
+        let found = DatabaseStamp::of(dir, &record.name).present();
+        let Some(stamp) = found.filter(|stamp| is_empty(&stamp.database)) else { return Ok(false) };
+        // An empty file with a row is a change of this disk, and is compared like any other.
         if self.row_at(parent, &record.name)?.is_some() {
             return Ok(false);
         }
@@ -62,10 +68,13 @@ impl Engine {
             may_linger: false,
         };
         // Whoever has the file open gets the content, so it must have been closed to the same users.
-        let [own, wanted] = [stamp.database, staged.stat].map(|it| (it.ids(), it.masked_mode()));
-        let cleared = (own == wanted).then(|| DatabasePlacer::new(now_ms).attempt(&attempt));
+        let has_same_rights = stamp.database.ids() == staged.stat.ids()
+            && stamp.database.masked_mode() == staged.stat.masked_mode();
+        let cleared = has_same_rights.then(|| DatabasePlacer::new(now_ms).attempt(&attempt));
         let Some(Ok(Some(Cleared::Locked(locked)))) = cleared else {
             self.unstage(&staged);
+            // Only what passes by itself is waited for. In any other case, as without a connection, ordinary placing
+            // goes on.
             return match cleared {
                 Some(Err(
                     why @ (DatabaseWait::Moment | DatabaseWait::Hindered(Hindrance::Transaction)),
@@ -73,6 +82,7 @@ impl Engine {
                 _ => Ok(false),
             };
         };
+        // The base gets the attributes of the empty file, so that they are no edit. The log's are set after the write.
         let mut row = self.new_row(parent, id, record, &staged);
         let seen = self.seen(stamp.database, None, None);
         if let Some(base) = &mut row.base {
@@ -83,14 +93,14 @@ impl Engine {
         self.write_in_place(*locked, target).map(|()| true)
     }
 
-    /// Begins to write a version into a database.
+    /// Begins to write a version into a database. A quick write is finished here; for a slow one the file waits.
     pub(super) fn write_in_place(
         &mut self,
         locked: LockedDatabase,
         target: WriteTarget,
     ) -> Placing<()> {
         let write = self.in_background(|| locked.write());
-        // In a simulation, every second write takes long.
+        // A simulated job ends at once. Every second one counts as slow all the same, so that both ways are tested.
         let is_slow =
             self.disk.folder.is_simulated() && target.record.changed.get().is_multiple_of(2);
         if !is_slow && let Some(result) = write.result(PATIENCE) {
@@ -100,7 +110,8 @@ impl Engine {
         Err(WaitReason::DatabaseInUse(DatabaseWait::Writing, None).into())
     }
 
-    /// A simulation has one thread, so that its seed decides everything.
+    /// Runs a job on another thread. A simulation runs it at once instead: it has one thread, so that its seed decides
+    /// everything.
     pub(in crate::engine) fn in_background<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> T + Send + 'static,
@@ -112,7 +123,7 @@ impl Engine {
         }
     }
 
-    /// Takes in the writes that end within this time.
+    /// Takes the results of the writes and restoring jobs that have ended, waiting up to `patience` for each.
     pub(in crate::engine) fn end_database_writes(
         &mut self,
         patience: Duration,
@@ -139,7 +150,7 @@ impl Engine {
         result: Result<WrittenDatabase, DatabaseWait>,
     ) -> Placing<()> {
         let WriteTarget { id, record, staged, .. } = target;
-        let (stat, written) = match result.and_then(|it| Ok((it.stat()?, it))) {
+        let (stat, written) = match result.and_then(|written| Ok((written.stat()?, written))) {
             Ok(written) => written,
             Err(why) => {
                 self.unstage(staged);
@@ -161,13 +172,15 @@ impl Engine {
         }
         self.inbound.placed_count += 1;
         self.set_row(local, Some(&row))?;
-        // A user may have changed the permissions meanwhile, or the log the whole file.
+        // A user may have changed the permissions meanwhile, or the log the whole file. The attributes of this version
+        // must not overwrite either, so the row is compared anew instead.
         let is_as_before =
             target.has_rights_of(&row) && self.index.record(*id)?.as_ref() == Some(record);
         let placed = if is_as_before { self.set_attributes(local, record) } else { Ok(()) };
         if !is_as_before || self.pending.awaits_look(local) {
             self.settle(local)?;
         }
+        // The row is in the journal before the database is released, and programs can commit to it again.
         self.flush_journal()?;
         self.keep_former_version(written, staged);
         self.exposed_now(staged, *id, record);
@@ -176,22 +189,24 @@ impl Engine {
 
     /// The row of a written database as it is now. `None` if a user has deleted or replaced the file meanwhile.
     fn row_of_written(&mut self, target: &WriteTarget) -> Result<Option<(LocalId, Placed)>, Fatal> {
-        let is_it = |row: &Placed| row.seen.as_ref().is_some_and(|it| target.is_file(&it.stat));
+        let is_written =
+            |row: &Placed| row.seen.as_ref().is_some_and(|seen| target.is_file(&seen.stat));
         if let Some(local) = self.row_of(target.id)? {
-            return Ok(self.row(local)?.filter(is_it).map(|row| (local, row)));
+            return Ok(self.row(local)?.filter(is_written).map(|row| (local, row)));
         }
         // It was an empty file without a row. The watcher may have reported it since.
         let Placed { parent, name, .. } = &target.row;
         let now = self.look(*parent, name);
         let local = match self.row_at(*parent, name)? {
-            Some((local, row)) if is_it(&row) && row.base.is_none() => local,
+            Some((local, row)) if is_written(&row) && row.base.is_none() => local,
             None if now.is_surely(|stat| target.is_file(stat)) => self.rows.new_id(),
             _ => return Ok(None),
         };
         Ok(Some((local, target.row.clone())))
     }
 
-    /// Releases a database, and has the staged file turned into the version that it had.
+    /// Releases a database, and starts the job that turns the staged file into the version that the database had. If
+    /// that fails, only this host's copy of an old version is lost.
     fn keep_former_version(&mut self, written: WrittenDatabase, staged: &Staged) {
         // Under its staged name, a start would take the half-changed file for an edit.
         let staging = &self.disk.staging;
@@ -211,6 +226,7 @@ impl Engine {
         }
     }
 
+    /// Moves a restored version into the history. An incomplete one would not match its hash, and is removed.
     fn former_version_restored(
         &mut self,
         FormerVersion { name, content }: &FormerVersion,

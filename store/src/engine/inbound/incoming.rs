@@ -1,4 +1,8 @@
 //! Small contents that came inside log entries or from peers, and are not placed yet.
+//!
+//! A file is placed some time after its entry is applied, and needs its bytes then. They wait in memory, in the *spool*
+//! (a few unsynced scratch files), or in staging (a synced file for each, which costs as much as placing it).
+//! `stage.rs` chooses among these.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet};
@@ -11,17 +15,20 @@ use crate::engine::inbound::spool::Spool;
 /// Most bytes kept in memory.
 const INCOMING_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Small contents in memory until their files are placed, up to a bound. The rest is written to the spool during
-/// a start, and to staging otherwise. Those of a large cut all go to the spool.
+/// Small contents in memory until their files are placed, up to a bound. The rest is written to the spool during a
+/// start, and to staging otherwise. Those of a large cut of a service all go to the spool.
 ///
 /// Contents that staging refuses stay here beyond the bound, and the engine takes no more entries until they are
-/// written: the log is the only other place that has them, and it is about to be cut.
+/// written: the log is the only other place that has them, and a checkpoint is about to truncate it.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Incoming {
+    /// At most one content for each file: only its newest version is placed.
     bytes: BTreeMap<FileId, (ContentId, Vec<u8>)>,
+    /// The number of bytes in memory.
     pub(in crate::engine) total: usize,
     pub(super) spool: Spool,
-    /// Contents that went to staging after a power outage, and may turn out not to be needed.
+    /// Contents that went to staging after a power outage, in case the disk has lost their files. If a file proves
+    /// sound, its content is removed from staging again.
     in_doubt: HashSet<ContentId>,
 }
 
@@ -30,12 +37,13 @@ impl Incoming {
         self.total + data.len() <= INCOMING_BYTES_MAX
     }
 
-    /// Whether any small content would fit.
+    /// Whether a small content of the greatest size would fit.
     pub(super) fn has_room_for_any(&self) -> bool {
         u64::try_from(INCOMING_BYTES_MAX.saturating_sub(self.total))
             .is_ok_and(|room| room >= INLINE_BYTES_MAX)
     }
 
+    /// Keeps the content of a file in memory, in place of any former one. The caller checks the bound.
     pub(super) fn insert(&mut self, id: FileId, content: ContentId, data: Vec<u8>) {
         self.remove(id);
         self.total += data.len();
@@ -53,6 +61,7 @@ impl Incoming {
         self.in_memory(id, content).is_some() || self.spool.has(id, content)
     }
 
+    /// The bytes for a file, if they are this content and not those of another version.
     pub(in crate::engine) fn get(&self, id: FileId, content: ContentId) -> Option<Cow<'_, [u8]>> {
         let spooled = || self.spool.read(id, content).map(Cow::Owned);
         self.in_memory(id, content).map(Cow::Borrowed).or_else(spooled)
@@ -81,12 +90,12 @@ impl Incoming {
         self.in_doubt.insert(content);
     }
 
-    /// Forgets such a content; false if it is none.
+    /// Forgets that a content in staging may not be needed. Returns whether it was noted so.
     pub(super) fn remove_in_doubt(&mut self, content: ContentId) -> bool {
         self.in_doubt.remove(&content)
     }
 
-    /// Whether there are such contents.
+    /// Whether staging has contents that may turn out not to be needed.
     pub(in crate::engine) fn has_doubts(&self) -> bool {
         !self.in_doubt.is_empty()
     }
@@ -96,7 +105,8 @@ impl Incoming {
         self.bytes.keys().copied().chain(self.spool.iter().map(|(id, _)| id))
     }
 
-    /// The first content in memory, or else in the spool.
+    /// The first content in memory, or else in the spool. A checkpoint moves them all to staging before it truncates
+    /// the log, since neither place outlasts the process.
     pub(in crate::engine) fn first(&self) -> Option<(FileId, ContentId)> {
         let in_memory = self.bytes.iter().map(|(id, (content, _))| (*id, *content));
         in_memory.chain(self.spool.iter()).next()

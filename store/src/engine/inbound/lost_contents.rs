@@ -4,6 +4,8 @@
 //! one of them replicated it, and the log then rejects the deletion. A node that waits for the content would wait for
 //! ever. So it asks all members, more than once. When no member has the content, an older version here becomes the
 //! current one; if there is none, the file is deleted from the log.
+//!
+//! A wrong verdict destroys data. So wherever a node is in doubt, it answers that it has the content, or not at all.
 
 use std::collections::BTreeSet;
 
@@ -42,6 +44,7 @@ impl Engine {
         let missing: Vec<_> = self.contents.transfers.missing().collect();
         let mut contents = BTreeSet::new();
         for content in missing {
+            // Only a content that keeps a file from being placed is worth it, and this node is a member to ask too.
             if contents.len() < CONTENTS_MAX
                 && self.inbound.stuck.wants(content)
                 && !self.has_content(content)?
@@ -89,12 +92,14 @@ impl Engine {
         self.inbound.content_search.answer(from, number, &contents.into_iter().collect());
     }
 
-    /// Whether this node knows all that its disk holds.
+    /// Whether this node knows all that its disk holds. Before the first scan has ended and the files that were there
+    /// at the join are compared, a file without a row may have any content. A halted node may not see its folder at
+    /// all.
     fn knows_contents(&self) -> bool {
         self.has_scanned() && self.has_adopted() && self.may(Activity::Place)
     }
 
-    /// Whether this node has a content: in the folder, in staging, in quarantine or in the history.
+    /// Whether this node has a content, or may have it: in the folder, in staging, in quarantine or in the history.
     fn has_content(&self, content: ContentId) -> Result<bool, Fatal> {
         let aside: Vec<LocalId> = self.pending.quarantined().collect();
         for id in aside {
@@ -133,10 +138,13 @@ impl Engine {
         for (content, rounds) in self.inbound.content_search.lost() {
             for id in self.inbound.stuck.waiting_for(content) {
                 let Some(record) = self.index.record(id)? else { continue };
+                // The file has got a newer version meanwhile, which is not lost.
                 if content_of(Some(&record)) != Some(content) {
                     continue;
                 }
                 let goes_on = self.keep_local_version(id)?;
+                // This node has no older version. Another one may, and gets time to propose it before the file is
+                // deleted.
                 if !goes_on && rounds < LAST_ROUNDS {
                     continue;
                 }
@@ -159,7 +167,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Proposes to delete a file whose content is lost.
+    /// Proposes to delete a file whose content is lost. The deletion names the lost version, so a newer one wins over
+    /// it. It goes the way of a client's write, but nobody waits for the answer.
     fn give_up_file(&mut self, id: FileId, record: Record) {
         let reply = Box::new(|answer| log::debug!("event=file_given_up answer={answer:?}"));
         let request = Request { query: Query::Status, freshness: Freshness::Local, reply };
@@ -173,9 +182,12 @@ impl Engine {
         let (Some(base), Some(record)) = (&mut row.base, self.index.record(id)?) else {
             return Ok(false);
         };
+        // The file is gone here, or not read yet.
         if row.seen.as_ref().is_none_or(|seen| seen.body.is_none()) {
             return Ok(false);
         }
+        // With the lost version as its base, the file on this disk counts as an edit of it, and is sent without a
+        // conflict.
         let agreed = self.agreed_of(&record);
         base.view.body = agreed.view.body;
         base.version = agreed.version;

@@ -1,14 +1,53 @@
 //! Inbound: from committed log entries to files in the folder.
 //!
-//! - `applied` applies entries to the agreed tree, `outcomes` links rows of this disk to what the log made of their
-//!   changes, and `own_proposal` does so without the entry. Files that changed are queued in [`unplaced`].
-//! - `place` takes them from there, in log order. `stage` makes the new file beside the folder; `expose`, `relocate`
-//!   and `attributes` bring the folder to it.
-//! - A file that cannot be placed yet waits in [`stuck`], with its [`wait_reason`]. One that a change of this disk
-//!   keeps out of the queue is `outdated`.
-//! - An old version that came out of the folder goes to history, by way of `quarantine` if a program may still write to
-//!   it. `unclaimed` sees to it that none stays outside without a row. An edit that cannot be proposed from there is
-//!   `returning` to its [`home`].
+//! A new version is made in *staging*, a directory beside the folder, and then renamed into the folder: it is *placed*.
+//! The file that comes out in exchange is *displaced*. It goes to the history, by way of the directory *quarantine* if
+//! a program may still write to it or a user has edited it.
+//!
+//! Applying entries:
+//! - `applied`: updates the agreed tree, and queues the files that changed.
+//! - `outcomes`: links the rows of this disk to what the log made of their changes.
+//! - `landed_rows`: the rows whose changes were just committed.
+//! - `own_proposal`: finds the outcome of a proposal whose entry this node never applies.
+//! - `backups`: notices edits that a rename would hide in a backup file.
+//! - `carried_edits`: what is remembered about those edits.
+//!
+//! Waiting:
+//! - [`unplaced`]: the queue of files to place, in log order.
+//! - [`stuck`]: files that were tried and have to wait.
+//! - [`wait_reason`]: what such a file waits for.
+//! - `outdated`: files that an undecided change of this disk keeps out of the queue.
+//! - `tick`: the timer work, which retries all that waits.
+//!
+//! Getting the bytes:
+//! - `incoming`: small contents from the log, until they are placed.
+//! - `spool`: scratch files for those that do not fit into memory.
+//! - [`stage`]: makes the new file in staging.
+//! - [`staged`]: a file in staging, and the names there.
+//! - `lost_contents`: ends the wait for a content that no member has any more.
+//! - `content_search`: the state of the search for such contents.
+//!
+//! Changing the folder:
+//! - `place`: chooses the steps for each file, and removes deleted ones.
+//! - `expose`: moves a new version into the folder.
+//! - `relocate`: renames files, and frees the names that others need.
+//! - `attributes`: sets mode, owner, time and extended attributes.
+//! - `opening`: removes deleted files before their directory is moved or made readable.
+//! - [`swaps`]: merges a local directory into one that the log renames to its name.
+//! - `open_swaps`: what is remembered between the two renames of such a swap.
+//! - `in_place`: writes a version into an open SQLite database.
+//! - `database_writes`: the list of those writes.
+//! - `patched`: places a version that came as changed blocks.
+//! - `patch_writes`: the background jobs for that.
+//!
+//! Files that have left the folder:
+//! - `quarantine`: decides whether such a file is an old version or an edit.
+//! - [`displaced`]: names in quarantine, and the tests for writers and unchanged bytes.
+//! - `displaced_hashes`: hashes large files there, in steps.
+//! - `unclaimed`: gives a row to a file that has lost its own.
+//! - [`out_of_sight`]: stands in for the watcher below directories in quarantine.
+//! - [`home`]: where a file in quarantine belongs.
+//! - `returning`: moves it back there.
 
 mod applied;
 mod attributes;
@@ -77,17 +116,20 @@ pub(super) struct Inbound {
 
     /// The last row in quarantine that was swept; the next sweep goes on behind it.
     swept: LocalId,
+    /// Large files in quarantine that are hashed in part.
     hashes: DisplacedHashes,
     deleted_directories: DeletedDirectories,
     pub(super) carried: CarriedEdits,
-    /// Names in quarantine that have lost their rows.
+    /// Names in quarantine that have lost their rows. Each may be a user's newest edit, and gets a new row.
     pub(super) unclaimed: BTreeSet<Name>,
     /// Displaced files in staging that could not be moved to quarantine yet.
     pub(super) stranded: BTreeMap<Name, (Seen, Option<Base>)>,
+    /// Rows whose attributes an error has left partly set. That part must not be sent as a user's edit.
     pub(super) half_set: attributes::HalfSet,
     /// The operations of this node's committed proposal, until its entry is applied.
     landed: Vec<Flight>,
     landed_rows: LandedRows,
+    /// Versions that this run has placed.
     pub(super) placed_count: u64,
     tried_count: u64,
     /// New files that were tried since placing last checked for space.
@@ -104,12 +146,13 @@ impl Inbound {
         self.tried_count
     }
 
-    /// Whether a version is being written into this file, so that its bytes are no edit and no version.
+    /// Whether another thread is writing a version into this file. Its bytes are a mixture then, and must neither be
+    /// sent as an edit nor be read as a version.
     pub(super) fn writes_to(&self, stat: &Stat) -> bool {
         self.database_writes.writes_to(stat) || self.patch_writes.writes_to(stat)
     }
 
-    /// Files outside the folder that wait for a row.
+    /// The number of files outside the folder that wait for a row. They may be edits, so they count as pending work.
     pub(super) fn rowless_count(&self) -> usize {
         self.unclaimed.len() + self.stranded.len()
     }

@@ -1,5 +1,6 @@
 //! Does not move a directory, or make it readable to more users, while it still has files that the log removed from it
-//! before.
+//! before. So `rm secret/*; chmod 755 secret` never shows the secrets on another host, and neither does a move of
+//! `secret` to a public place.
 //!
 //! Files are placed in log order, but a removal may have to wait for the watcher, and a node that starts or takes over
 //! a state knows no order. So the directory depends on these files explicitly.
@@ -18,6 +19,7 @@ impl Engine {
     /// Places the earlier changes of files in a directory that the log has moved. Returns whether a deleted file is
     /// still there, so that the move has to wait. Other changes may need the directory in its new place.
     pub(super) fn has_to_be_emptied(&mut self, id: FileId) -> Result<bool, Fatal> {
+        // The directory itself is one of the unplaced files. If it is alone, there is nothing to wait for.
         if self.inbound.unplaced.all().len() < 2 {
             return Ok(false);
         }
@@ -27,6 +29,7 @@ impl Engine {
         };
         let Some(local) = self.row_of(id)? else { return Ok(false) };
         let Some(row) = self.row(local)? else { return Ok(false) };
+        // The log has not moved it.
         if self.place_of(&row)? == place_in_log(&record) {
             return Ok(false);
         }
@@ -34,6 +37,7 @@ impl Engine {
         for (below, file) in self.behind_below(local)? {
             let is_earlier =
                 self.inbound.unplaced.since_of(file).is_some_and(|since| since <= record.changed);
+            // A later change keeps its turn. Only files are tried: those in a subdirectory are in this list themselves.
             if is_earlier && self.is_no_directory(below)? {
                 self.inbound.unplaced.take(file);
                 self.try_place(file)?;
@@ -58,8 +62,8 @@ impl Engine {
         Ok(!self.behind_below(id)?.is_empty())
     }
 
-    /// The rows below a directory that are [`Self::behind`]. It reads the rows below the directory or all rows with
-    /// pending work, whichever are fewer.
+    /// The rows below a directory that have yet to follow a change of the log, each with its file. It reads the rows
+    /// below the directory or all rows with pending work, whichever are fewer.
     pub(in crate::engine) fn behind_below(
         &self,
         directory: LocalId,
@@ -70,7 +74,9 @@ impl Engine {
             self.rows().below(directory, unplaced.len() + self.pending.active_count())?
         {
             for id in rows {
-                found.extend(self.behind(id)?.map(|file| (id, file)));
+                if let Some(file) = self.behind(id)? {
+                    found.insert(id, file);
+                }
             }
             return Ok(found);
         }
@@ -79,8 +85,11 @@ impl Engine {
             rows.extend(self.row_of(file)?);
         }
         for id in rows {
-            if id != directory && self.rows().is_within(id, directory)? {
-                found.extend(self.behind(id)?.map(|file| (id, file)));
+            if id != directory
+                && self.rows().is_within(id, directory)?
+                && let Some(file) = self.behind(id)?
+            {
+                found.insert(id, file);
             }
         }
         Ok(found)

@@ -1,9 +1,12 @@
-//! Directories that wait in quarantine for their names, while something in them has to be examined.
+//! Stands in for the watcher below directories that wait in quarantine for their names.
 //!
-//! The watcher does not look there, and it may not have reported all that users did before the directory left. But the
-//! name may become free only after a file is moved into or out of the directory. So the engine answers the looks there
-//! itself. New entries and contents need the watcher: for those the directory goes on waiting in the folder, under a
-//! temporary name beside its own. Its base has that name too: no rename is proposed.
+//! Quarantine is a directory beside the folder. The watcher does not look there, and it may not have reported all that
+//! users did before the directory left. Work on an entry may then wait for a *look*, a request to the watcher, while
+//! the directory's name becomes free only after that entry has moved. Both would wait for ever.
+//!
+//! So the engine answers the looks there itself. New entries and contents need the watcher: for those the directory
+//! goes on waiting in the folder, under a temporary name beside its own. Its base has that name too: no rename is
+//! proposed.
 
 use pickbox_fs::Found;
 use pickbox_types::name::Name;
@@ -30,13 +33,15 @@ pub(in crate::engine) fn file_of_temporary(name: &Name) -> Option<FileId> {
 }
 
 impl Engine {
-    /// Moves the row `id` from quarantine into the folder, if a look below it is overdue.
+    /// Moves the directory `id` from quarantine into the folder, under its temporary name, if a look below it is still
+    /// open.
     pub(super) fn bring_into_sight(
         &mut self,
         id: LocalId,
         file: FileId,
         record: Record,
     ) -> Result<(), Fatal> {
+        // Most directories get their own names at once, and users should see the temporary one only if it is needed.
         let is_overdue =
             self.pending.quarantined_ms(id).is_some_and(|ms| ms + LOOK_MS <= self.clock.now_ms);
         if is_overdue
@@ -53,6 +58,7 @@ impl Engine {
 
     /// Answers the requests to the watcher that are about names below quarantine.
     pub(super) fn look_out_of_sight(&mut self) -> Result<(), Fatal> {
+        // Usually no directory is in quarantine, which saves going through all requests.
         let mut has_directory = false;
         for id in self.pending.quarantined() {
             has_directory = has_directory || self.is_directory(id)?;
@@ -65,6 +71,7 @@ impl Engine {
             names.extend(self.row(id)?.map(|row| (row.parent, row.name)));
         }
         for (parent, name) in names {
+            // The files directly in quarantine are examined by its sweep. A name without a row needs the watcher.
             if parent != LocalId::QUARANTINE
                 && self.rows().is_within(parent, LocalId::QUARANTINE)?
                 && let Some((id, row)) = self.row_at(parent, &name)?
@@ -75,25 +82,30 @@ impl Engine {
         Ok(())
     }
 
-    /// Takes in that the file of a row is gone, or what its directory is like.
+    /// Does what the watcher's report about a row would do, as far as metadata can tell.
     fn answer_look(&mut self, id: LocalId, row: &Placed) -> Result<(), Fatal> {
         let Some(seen) = &row.seen else { return Ok(()) };
         match self.look(row.parent, &row.name) {
             Found::Absent => self.gone_at(row.parent, &row.name),
+            // Another file has its name, so the directory is gone.
             Found::Present(now) if row.is_seen_directory() && !now.same_inode(&seen.stat) => {
                 self.vanished(id)
             }
+            // A directory has no content to read, so its metadata and attributes are the whole answer.
             Found::Present(now) if row.is_seen_directory() && seen.body.is_none() => {
                 let seen =
-                    self.seen_again((row.parent, &row.name), now, Some(Body::Directory), seen)?;
+                    self.seen_again(row.parent, &row.name, now, Some(Body::Directory), seen)?;
                 self.set_row(id, Some(&Placed { seen: Some(seen), ..row.clone() }))?;
                 self.settle(id)
             }
+            // The look stays open, and in time brings the directory back into the folder.
             Found::Present(_) | Found::Unknown(_) => Ok(()),
         }
     }
 
-    /// Whether a directory in quarantine has an entry that the log has deleted or moved, and that can follow without a look.
+    /// Whether a deleted directory in quarantine is going to lose an entry without the watcher: its first entry waits
+    /// to be placed and has no local work pending, and no look below is open. Its removal can wait for that. Otherwise
+    /// it has to go back into the folder.
     pub(super) fn is_being_emptied(&self, directory: LocalId) -> Result<bool, Fatal> {
         let Some((_, child)) = self.tables()?.children(directory, None, 1)?.pop() else {
             return Ok(false);
@@ -105,6 +117,7 @@ impl Engine {
             && !self.needs_look_below(directory)?)
     }
 
+    /// Whether a request to the watcher is open for a directory or anything below it.
     fn needs_look_below(&self, directory: LocalId) -> Result<bool, Fatal> {
         for id in self.sightings.lookups.directories().chain(self.pending.looks().map(|(id, _)| id))
         {

@@ -1,7 +1,9 @@
 //! Links the rows of this disk to what the log made of their changes.
 //!
-//! The log may take a change as it is, merge it, make a conflict copy of it, or put it into history. The row then
-//! stands for the file that came of it, and is compared again.
+//! The log may take a change as it is, merge it, make a conflict copy of it, or put it into history. To *link* a row is
+//! to give it the base that follows from this outcome. The base is made of the `DiskFacts` that were proposed, and not
+//! of what the disk has now: so an edit made meanwhile still differs from it, and is sent next. Then the row is
+//! *settled*: compared with disk and log again. An operation has *landed* when its entry is applied.
 
 use pickbox_raft_core::ids::{Index, LogPosition};
 use pickbox_types::files::{FileAnswer, FileRefusal};
@@ -66,6 +68,7 @@ impl Engine {
     pub(super) fn settle_landed(&mut self) -> Result<(), Fatal> {
         let LandedRows { whole, names } = std::mem::take(&mut self.inbound.landed_rows);
         let landed: Vec<_> = whole.iter().map(|(id, _)| *id).collect();
+        // Flushes, and other changes that were ordered behind these rows, can go on.
         let satisfies = |id, flush| self.contents.snapshots.satisfies_flush(id, flush);
         self.clients.barriers.flushes.landed(&landed, self.outbound.last_serial, satisfies);
         self.follow_landed(&landed)?;
@@ -73,11 +76,14 @@ impl Engine {
             self.landed_in_order(id);
             self.large_file_landed(id);
             self.settle_offer(id);
+            // Comparing would queue it, only to be refused again.
             if self.pending.is_refused(id) {
                 continue;
             }
             self.lags.version_is_committed(id, self.lag_moment());
             self.settle(id)?;
+            // A row that is queued again with the very facts that were just committed makes no progress. Such rounds
+            // are counted, so that a loop is slowed down and raises an alarm.
             let repeats = self.pending.is_queued(id)
                 && self.row(id)?.is_some_and(|row| DiskFacts::of(&row) == proposed);
             self.pending.committed(id, if repeats { Headway::None } else { Headway::Made });
@@ -101,6 +107,7 @@ impl Engine {
         let Some(mut row) = self.row(id)? else { return Ok(()) };
         match (what, outcome) {
             (_, Outcome::Not(FileRefusal::Fenced(fence))) => {
+                // Another host is the writer of this directory. The base stays, and the change is put back.
                 self.writers.refuse(id, fence.clone());
                 return Ok(());
             }
@@ -128,11 +135,13 @@ impl Engine {
             (OperationKind::Content, Outcome::Refused(reason)) => {
                 return self.refused_row(id, &row, *reason);
             }
+            // Whatever the outcome, these attributes are no edit any more. If the log has others, they are placed.
             (OperationKind::Attributes, _) => {
                 if let Some(base) = &mut row.base {
                     base.view.attributes = facts.attributes.clone();
                 }
             }
+            // The log has taken nothing, as when the file was deleted meanwhile. The next comparison decides anew.
             (OperationKind::Content, _) | (OperationKind::Move, Outcome::Nothing) => {}
             (OperationKind::Move, _) => {
                 // Also if it was refused: the place in the log differs then, and the file moves back.
@@ -142,6 +151,7 @@ impl Engine {
                 }
             }
         }
+        // A row ends when neither the disk nor the log has its file.
         let gone = row.seen.is_none() && row.base.is_none();
         self.set_row(id, (!gone).then_some(&row))
     }
@@ -172,6 +182,8 @@ impl Engine {
         Ok(Place { parent: self.file_of(facts.parent)?, name: facts.name.clone() })
     }
 
+    /// Makes a row stand for `file`, which has got its content. A file of the log has only one row, so most of this is
+    /// about another row that stands for it already.
     fn link_to(
         &mut self,
         id: LocalId,
@@ -179,22 +191,29 @@ impl Engine {
         facts: &DiskFacts,
         file: FileId,
     ) -> Result<(), Fatal> {
-        if let Some(seen) = row.seen.as_ref().filter(|_| row.base.is_none()) {
+        // If this new file is an edit that came back from quarantine, the log has now been told so.
+        if let Some(seen) = &row.seen
+            && row.base.is_none()
+        {
             self.inbound.carried.forget_late(&seen.stat);
         }
         let (Some(record), Some(body)) = (self.index.record(file)?, facts.body.clone()) else {
+            // The log no longer has the file, or the facts have no content. No base can be made, so the row counts as
+            // new.
             row.base = None;
             return self.set_row(id, Some(&row));
         };
         if row.is_displaced() && self.row_of(file)?.is_some_and(|other| other != id) {
-            // Another row stands for the file, and will get this content.
+            // This is a late edit in quarantine. Another row stands for the file, and will get this content. With it in
+            // its base, this row is no edit any more, and goes to the history.
             if let Some(base) = &mut row.base {
                 base.view.body = body;
             }
             return self.set_row(id, Some(&row));
         }
         if self.successor_of(id, &row)? == Some(file) {
-            // The other directory is on its way to this name, and takes over the entries when it is placed.
+            // The log has merged this directory into one that was renamed to its name. That one is still elsewhere on
+            // this disk, and takes over the entries when it is placed.
             row.base = None;
             self.inbound.unplaced.insert(file);
             return self.set_row(id, Some(&row));
@@ -235,6 +254,8 @@ impl Engine {
         }
         self.inbound.unplaced.remove(file);
         self.set_row(id, Some(&row))?;
+        // The other row gets its base back only now that this one stands for the file. The sweep of quarantine judges
+        // it.
         if let Some((other, other_row)) = displaced {
             self.set_row(other, Some(&other_row))?;
             self.pending.quarantine(other);
@@ -256,7 +277,7 @@ impl Engine {
         let Some(first) = self.row(first)?.filter(|first| first.seen.is_some()) else {
             return Ok(false);
         };
-        // A user may just have moved that one here, as when he keeps a conflict copy.
+        // The disk is asked, because a user may just have moved that file here, for example to keep a conflict copy.
         let is_there = self.place_of(&first)? == place_in_log(record)
             && self.look(first.parent, &first.name).may_exist();
         // The rows are compared: below a duplicate directory, the place in terms of the log is the same.
@@ -265,13 +286,14 @@ impl Engine {
             && (row.parent, &row.name) != (first.parent, &first.name))
     }
 
-    /// Moves such a row out of the folder; what it holds goes into the other one.
+    /// Moves a duplicate row to quarantine, from where the sweep moves its entries into the row that stands for the
+    /// file. It does not wait if the move is not possible now.
     fn dissolve(&mut self, id: LocalId, row: Placed) -> Result<(), Fatal> {
         or_waits(self.evict(id, row)).map(drop)
     }
 
-    /// A row no longer stands for the directory `file`, but for `now` or for none. That is no move of its entries: those
-    /// that no user has moved go to where the log has them.
+    /// Rebases the entries of a directory whose row no longer stands for `file`, but for `now` or for none. Otherwise
+    /// they would look moved by a user, and be proposed so. Those that no user has moved go to where the log has them.
     pub(super) fn leave_to_log(
         &mut self,
         directory: LocalId,
@@ -292,7 +314,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Gives the file of a row that is gone to the new one at its name: replacing a file keeps its identity.
+    /// Gives the file of a row that is gone to the new one at its name. Editors save by replacing a file, so it has to
+    /// keep its identity.
     pub(in crate::engine) fn inherit(
         &mut self,
         successor: LocalId,
@@ -310,6 +333,7 @@ impl Engine {
         self.succeed(successor)?;
         self.take_over(gone, successor)?;
         if !self.is_no_directory(successor)? {
+            // It is another directory now, whose time the log needs.
             self.directory_proposed(successor);
         }
         self.inbound.unplaced.remove(file);
@@ -352,7 +376,8 @@ impl Engine {
                     self.settle(id)?;
                 }
                 Flight::Forgotten => {}
-                // The form that was committed may have had it.
+                // The form that was committed may have had this write, so repeating it could do it twice. A write with
+                // large contents is not repeated either.
                 Flight::Api(write) if write.sent == Sent::Again || !write.large.is_empty() => {
                     write.answer(Answer::Unknown);
                 }
@@ -374,6 +399,7 @@ fn displaced_by(record: &Record, row: &Placed) -> Option<Placed> {
     Some(row)
 }
 
+/// The answer to a client whose write had this outcome, in the entry `index`.
 fn api_answer(index: Index, outcome: &Outcome) -> Answer {
     match outcome {
         Outcome::Refused(reason) => Answer::Refused(*reason),

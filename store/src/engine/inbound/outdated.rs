@@ -1,8 +1,8 @@
 //! Files that the log has changed while a change of this disk to them is undecided.
 //!
 //! Nothing is placed over such a file, so it is not [unplaced](super::unplaced). But the folder does not show the log's
-//! entry either, until the local change is decided and the result is placed. A local change on top of the log's current
-//! version is no such case.
+//! entry either, until the local change is decided and the result is placed. Without this list, `wait` would succeed
+//! too early. A local change on top of the log's current version is no such case.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -26,7 +26,7 @@ pub(in crate::engine) struct Outdated {
 }
 
 impl Outdated {
-    /// Adds a file. One that is outdated already keeps the earlier entry.
+    /// Adds a file. One that is outdated already keeps the earlier entry, since the folder still lacks that one too.
     fn insert(&mut self, id: FileId, since: Index) {
         let since = self.since_of(id).map_or(since, |former| former.min(since));
         self.remove(id);
@@ -58,7 +58,10 @@ impl Outdated {
         let from = self.reviewed.take().map_or(Unbounded, Excluded);
         let next = self.since.range((from, Unbounded)).take(REVIEWED_MAX);
         let next: Vec<_> = next.map(|(id, _)| *id).collect();
-        self.reviewed = next.last().copied().filter(|_| next.len() == REVIEWED_MAX);
+        // After a short batch the end is reached, and the next call starts from the beginning.
+        if next.len() == REVIEWED_MAX {
+            self.reviewed = next.last().copied();
+        }
         next
     }
 }
@@ -67,22 +70,26 @@ impl Engine {
     /// Finds the outdated files among those that were not queued, or have left the queue. It must run before the next
     /// entry is applied, which would make a file that was placed look outdated.
     pub(in crate::engine) fn find_outdated(&mut self) -> Result<(), Fatal> {
+        // Once the first scan is over, a local change always has pending work. Without any, no row has to be read.
         let may_be_any =
             self.is_live() && (self.pending.ids().next().is_some() || !self.has_scanned());
         for (id, since) in self.inbound.unplaced.take_left() {
             if may_be_any && self.is_behind_local_change(id)? {
                 self.inbound.outdated.insert(id, since);
             } else if self.inbound.unplaced.since_of(id).is_none() {
+                // A file that is queued again keeps its earlier entry here until it is placed.
                 self.inbound.outdated.remove(id);
             }
         }
         Ok(())
     }
 
-    /// Brings the outdated files up to date. A file can also end its wait without being placed, as when the local
-    /// change turns out to be equal to the log's.
+    /// Removes the files from the list that are not outdated any more. A file can also end its wait without being
+    /// placed, as when the local change turns out to be equal to the log's.
     pub(in crate::engine) fn review_outdated(&mut self) -> Result<(), Fatal> {
         self.find_outdated()?;
+        // The oldest file decides up to which entry the folder shows the log, so it is always checked. The others take
+        // turns, which bounds the work of a pass.
         while let Some(id) = self.inbound.outdated.oldest()
             && self.is_up_to_date(id)?
         {
@@ -109,13 +116,14 @@ impl Engine {
             return Ok(false);
         }
         let Some(row) = self.row(local)? else { return Ok(false) };
-        // The first scan reads such a file. Nothing is pending for it before.
+        // A file with unknown content may hold an edit. Nothing is pending for it until the first scan has read it.
         let is_unread = row.seen.as_ref().is_some_and(|seen| seen.body.is_none());
         if !is_unsettled && !is_unread {
             return Ok(false);
         }
-        // What a power outage may have damaged is no edit of any version.
-        let agreed = self.agreed(id)?.filter(|_| !self.lifecycle.suspects.contains(&id));
+        let agreed = self.agreed(id)?;
+        // What a power outage may have damaged is no edit of any version, so its base proves nothing.
+        let agreed = if self.lifecycle.suspects.contains(&id) { None } else { agreed };
         Ok(agreed.map(|agreed| agreed.view) != row.base.map(|base| base.view))
     }
 }

@@ -1,8 +1,9 @@
 //! Finds out what became of a proposal of this node whose entry it has not applied.
 //!
-//! A whole state has the effects of entries, but not their outcomes. Without one, a row keeps its former base, and its
-//! next edit conflicts with the version that this node sent itself. So each operation is looked for in what the log has
-//! made since the proposal: in the tree, the exact past and the list of old versions. An operation that is found gives
+//! A node that was away for long takes over a *whole state* from another one instead of the entries. That has the
+//! effects of entries, but not their outcomes. Without one, a row keeps its former base, and its next edit conflicts
+//! with the version that this node sent itself. So each operation is looked for in what the log has made since the
+//! proposal: in the tree, the exact past and the list of old versions. An operation that is found is *linked*: it gives
 //! its row the base that its outcome would have given. Any other one is proposed again.
 //!
 //! This needs no knowledge of whether the proposal was committed, which a state does not have for a former run.
@@ -32,7 +33,7 @@ struct Sought<'a> {
     id: LocalId,
     row: Placed,
     facts: &'a DiskFacts,
-    /// Its entry would come after this one.
+    /// The last entry that was applied when it was proposed. Anything up to there cannot be its effect.
     after: Index,
 }
 
@@ -45,9 +46,11 @@ enum Fate {
     Displaced { file: FileId, version: VersionVector },
 }
 
-/// Whether the log has all that a disk had changed in the attributes of its base.
+/// Whether the log has all that a disk had changed in the attributes of its base. Other hosts may have changed the
+/// rest, so equality with `sent` would ask too much.
 fn has_attributes(logged: &Attributes, base: &Attributes, sent: &Attributes) -> bool {
     let merged = merged_attributes(logged, base, sent.clone());
+    // A merged owner of `None` means that the disk did not change it.
     *logged == Attributes { owner: merged.owner.or_else(|| logged.owner.clone()), ..merged }
 }
 
@@ -57,6 +60,7 @@ impl Engine {
         let Some(serial) = self.index.sessions().get(self.me).map(|session| session.last) else {
             return Ok(());
         };
+        // The state has no proposal of this node beyond those that were applied here.
         if serial <= self.outbound.last_serial {
             return Ok(());
         }
@@ -65,13 +69,15 @@ impl Engine {
         self.link_refused()?;
         if let Some(mut in_flight) = self.outbound.in_flight.take() {
             let missed = self.link_unseen(&in_flight.note())?;
-            // Its writes are done and must not be repeated.
+            // The writes of clients are done and must not be repeated. Their outcomes are unknown, and the clients are
+            // told so.
             in_flight.forget_clients();
             let is_found =
                 |flight: &mut Flight| flight.row().is_some_and(|row| !missed.contains(&row.id));
             for flight in in_flight.flights.extract_if(.., is_found) {
                 self.land(&flight);
             }
+            // The operations that were not found go back into the outbox.
             self.give_back(in_flight)?;
             self.settle_landed()?;
         }
@@ -80,10 +86,13 @@ impl Engine {
         Ok(())
     }
 
-    /// Links the refused forms of the proposal whose serial is used now. One leader may commit what the next refuses.
+    /// Links the refused forms of the proposal whose serial is used now. A refused proposal is made anew under the same
+    /// serial, but one leader may commit what the next refuses. So any of the forms may be the one in the log.
     pub(super) fn link_refused(&mut self) -> Result<(), Fatal> {
         for note in std::mem::take(&mut self.outbound.refused) {
-            // A new file that was deleted since has lost its row, but its deletion may have to be sent now.
+            // A new file that was deleted since has lost its row, but its deletion may have to be sent now. The row is
+            // made again, provided that its directory is in the log and that its name is free in the rows and on the
+            // disk.
             for ProposedRow { id, facts, .. } in note.rows.iter().flatten() {
                 let parent = facts.parent;
                 let name = facts.name.clone();
@@ -112,6 +121,7 @@ impl Engine {
     ) -> Result<BTreeSet<LocalId>, Fatal> {
         let mut missed = BTreeSet::new();
         for ProposedRow { id, what, facts } in note.rows.iter().flatten() {
+            // A note from an older release has no `after`, so its effects cannot be told from earlier ones.
             let (Some(row), Some(after)) = (self.row(*id)?, note.after) else { continue };
             let sought = Sought { id: *id, row, facts, after };
             match self.fate_of(&sought, *what)? {
@@ -127,11 +137,14 @@ impl Engine {
         Ok(missed)
     }
 
+    /// What became of an operation; `None` if the log shows no sign of it.
     fn fate_of(&self, sought: &Sought<'_>, what: OperationKind) -> Result<Option<Fate>, Fatal> {
         let (is_done, file) = match (what, &sought.row.base) {
             (OperationKind::Content, _) => return self.fate_of_content(sought),
+            // The other kinds change a file of the log, which only the base can name.
             (_, None) => return Ok(None),
             (OperationKind::Delete, Some(base)) => (self.index.record(base.id)?.is_none(), base.id),
+            // The file may have moved on since, so it is enough that it has been at the place.
             (OperationKind::Move, Some(base)) => {
                 (self.occupants(sought)?.iter().any(|(file, _)| *file == base.id), base.id)
             }
@@ -141,7 +154,10 @@ impl Engine {
                 let known = &base.view.attributes;
                 let sent = &sought.facts.attributes;
                 states.retain(|(file, _)| *file == base.id);
-                (states.iter().any(|(_, it)| has_attributes(&it.attributes, known, sent)), base.id)
+                (
+                    states.iter().any(|(_, state)| has_attributes(&state.attributes, known, sent)),
+                    base.id,
+                )
             }
         };
         Ok(is_done.then_some(Fate::Outcome(Outcome::Done(file))))
@@ -159,12 +175,15 @@ impl Engine {
         Ok(states)
     }
 
+    /// Looks for a proposed content among the current versions, then among the old ones, and last in the version vector
+    /// of the row's file.
     fn fate_of_content(&self, sought: &Sought<'_>) -> Result<Option<Fate>, Fatal> {
         let files = self.candidates(sought)?;
         for file in files.iter().copied() {
             let Some(record) = self.index.record(file)? else { continue };
             let is_own = record.author == self.me && record.made() > sought.after;
-            // Equal contents are merged, which leaves only the time as a sign.
+            // If another host sent the same bytes, the log has merged the two and kept that author. This leaves only
+            // the modification time as a sign. A directory's time changes with its entries, and proves nothing.
             let is_merged = record.body != Body::Directory
                 && record.attributes.mtime == sought.facts.attributes.mtime;
             if Some(&record.body) == sought.facts.body.as_ref()
@@ -176,14 +195,17 @@ impl Engine {
         }
         if let Some(HistoryRow { file, version, reason, .. }) = self.old_version(sought, &files)? {
             return Ok(Some(match reason {
+                // It lost a conflict in which no copy is made.
                 Reason::Lost => Fate::Outcome(Outcome::History { winner: file }),
                 Reason::Replaced | Reason::Deleted => Fate::Displaced { file, version },
             }));
         }
-        // The version may have left the list, but all that build on it still count it.
+        // The version may have been pruned from the history. But if another host has built on it, the file's version
+        // vector still has this node's entry.
         let Some(base) = &sought.row.base else { return Ok(None) };
         let later = self.index.record(base.id)?.filter(|record| record.author != self.me);
-        let made = later.map(|record| record.version.get(self.me)).filter(|it| *it > sought.after);
+        let made =
+            later.map(|record| record.version.get(self.me)).filter(|made| *made > sought.after);
         Ok(made.map(|made| Fate::Displaced {
             file: base.id,
             version: base.version.bumped(self.me, made),
@@ -202,8 +224,8 @@ impl Engine {
         Ok(files)
     }
 
-    /// The old version that an operation has made. The search ends with its content, since a resolved conflict copy has
-    /// no tie to the place any more.
+    /// The old version that an operation has made. It is searched by file, by path, and last by content, since a
+    /// resolved conflict copy has no tie to the place any more.
     fn old_version(
         &self,
         sought: &Sought<'_>,
@@ -213,11 +235,14 @@ impl Engine {
         let path = self.path_of_row(*parent)?.map(|above| above.join(name));
         let mut filters: Vec<_> = files.iter().copied().map(HistoryFilter::File).collect();
         filters.extend(path.as_ref().map(HistoryFilter::Path));
+        // All empty files share one content, which would match unrelated ones.
         if let Some(Body::File { content, size: 1.. }) = body {
             filters.push(HistoryFilter::Content(*content));
         }
         for filter in filters {
             for old in self.index.newest_history(&filter, VERSIONS_MAX)? {
+                // This node made it after the proposal, with these bytes. A version that lost takes no file from
+                // another row.
                 if old.author == self.me
                     && old.made > sought.after
                     && Some(&old.body) == body.as_ref()
@@ -230,11 +255,14 @@ impl Engine {
         Ok(None)
     }
 
-    /// Whether a row can be based on a file without taking it from another row. A displaced one stands for no file.
+    /// Whether a row can be based on a file without taking it from another row. A displaced row, a former version in
+    /// quarantine, stands for no file and so takes none.
     fn is_free_for(&self, sought: &Sought<'_>, file: FileId) -> Result<bool, Fatal> {
         Ok(sought.row.is_displaced() || self.row_of(file)?.is_none_or(|id| id == sought.id))
     }
 
+    /// Bases a row on the version that its operation made, although the log has moved on. The newer version or the
+    /// deletion is then placed over it, and a further local edit is judged against the right version.
     fn link_displaced(
         &mut self,
         sought: Sought<'_>,
@@ -244,6 +272,7 @@ impl Engine {
         let Sought { id, mut row, facts, .. } = sought;
         let Some(body) = facts.body.clone() else { return Ok(()) };
         let place = match &row.base {
+            // The base of a row in quarantine has to go on saying where it came from.
             Some(base) if row.is_displaced() => base.view.place.clone(),
             _ => self.place_of_facts(facts)?,
         };

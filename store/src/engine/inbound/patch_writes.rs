@@ -1,4 +1,8 @@
-//! The jobs that bring [patched](crate::patches) versions into files, and judge what an interrupted one has left.
+//! The background jobs that write [patches](crate::patches), the changed blocks of a service's large files.
+//!
+//! A job either overwrites the file in the folder (*in place*), or *builds* the new version in staging. A third kind
+//! judges what an interrupted write has left. `patched.rs` decides which job runs; this file has the jobs and their
+//! list.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +28,7 @@ pub(super) struct InPlace {
     pub(super) record: Record,
 }
 
-/// A file in staging that has a version.
+/// A finished file in staging, and the version that it has.
 #[derive(Debug)]
 pub(super) struct Built {
     pub(super) file: Scratch,
@@ -34,45 +38,51 @@ pub(super) struct Built {
 /// What a file in staging is made from.
 #[derive(Debug)]
 pub(super) enum Start {
+    /// An empty file: every block is written from the patches.
     Nothing,
     /// A copy of this file of the folder, which has that version.
     Live(LiveFile, OpenVersion),
-    /// One that the log has overtaken while it was made.
+    /// The result of a former job, whose version the log has replaced meanwhile. It is patched further.
     Earlier(Built),
 }
 
 type Job<T> = Background<Result<T, PatchError>>;
 
-/// At most one job for each file.
+/// The running jobs and their results. A file has at most one job that writes.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct PatchWrites {
     in_place: BTreeMap<FileId, (InPlace, Job<Stat>)>,
     building: BTreeMap<FileId, Job<Built>>,
+    /// The results of builds, until placing takes them.
     pub(super) built: BTreeMap<FileId, Result<Built, PatchError>>,
-    /// Since when a file could be written in place, if no program had it open.
+    /// Since when only [`open_quietly`] has kept a file from being written in place. After a while it is copied
+    /// instead.
     pub(super) open_since_ms: BTreeMap<FileId, u64>,
-    /// Whether the file with this `stat` is a [mixture](PatchStore::is_mixture).
+    /// Jobs that find out whether the file with this `stat` is a [mixture](PatchStore::is_mixture) of versions, which
+    /// an interrupted write leaves, and no user's edit.
     pub(super) verdicts: BTreeMap<LocalId, (Stat, Background<bool>)>,
 }
 
 impl PatchWrites {
+    /// Whether no file waits here to be placed, so that the engine needs no tick for it.
     pub(super) fn is_empty(&self) -> bool {
         self.in_place.is_empty() && self.building.is_empty() && self.built.is_empty()
     }
 
-    /// Whether the folder's file for this one of the log is being written.
+    /// Whether this file of the log is being written in place.
     pub(super) fn writes(&self, id: FileId) -> bool {
         self.in_place.contains_key(&id)
     }
 
+    /// Whether a version of this file of the log is being built in staging.
     pub(super) fn builds(&self, id: FileId) -> bool {
         self.building.contains_key(&id)
     }
 
     /// Whether this file is being written, so that its bytes are no edit and no version.
     pub(in crate::engine) fn writes_to(&self, stat: &Stat) -> bool {
-        let mut seen = self.in_place.values().filter_map(|(it, _)| it.row.seen.as_ref());
-        seen.any(|it| it.stat.same_inode(stat))
+        let mut seen = self.in_place.values().filter_map(|(target, _)| target.row.seen.as_ref());
+        seen.any(|seen| seen.stat.same_inode(stat))
     }
 
     pub(super) fn add_in_place(&mut self, id: FileId, target: InPlace, job: Job<Stat>) {
@@ -103,20 +113,27 @@ impl PatchWrites {
     }
 }
 
-/// Opens a file of the folder for writing, if it is as `expected`, has no other name, and no program has it open.
+/// Opens a file of the folder for a write in place. `None` if that is not safe, or not possible.
 ///
-/// It is opened by a name in staging, so that the writes raise no events. Those would have the whole file read again.
+/// The file is opened through `link`, a hard link in staging, so that the writes raise no events in the folder. Those
+/// would make the watcher read the whole file again.
 pub(super) fn open_quietly(
     dir: &Dir,
     name: &Name,
     expected: &Stat,
     link: &Scratch,
 ) -> Option<File> {
-    if !dir.look(name).is_surely(|it| it.same_to_ctime(expected)) || !dir.is_unshared(name) {
+    // A file that has changed may hold a user's edit, and is not the version that the patch starts from.
+    if !dir.look(name).is_surely(|now| now.same_to_ctime(expected)) {
+        return None;
+    }
+    // A program that has the file open would see half a version, and another hard link would change too.
+    if !dir.is_unshared(name) {
         return None;
     }
     dir.link(name, &link.dir, &link.name).ok()?;
     let file = link.dir.open_ours(&link.name).ok()?;
+    // Another file may have taken the name since the look. The link has changed the ctime, so that is not compared.
     file.stat().ok()?.same_content_hint(expected).then_some(file)
 }
 
@@ -129,13 +146,13 @@ pub(super) fn write_in_place(
     from: &OpenVersion,
     to: &OpenVersion,
 ) -> Result<Stat, PatchError> {
-    store.write_version((dir, file), Some(from.version), to.version)?;
+    store.write_version(dir, file, Some(from.version), to.version)?;
     let stat = file.stat()?;
     file.sync_data()?;
     Ok(stat)
 }
 
-/// Makes a version in staging.
+/// Makes the version `opened` in staging, by writing the blocks in which it differs from `start`.
 pub(super) fn build(
     store: &PatchStore,
     staging: &Arc<Dir>,
@@ -146,19 +163,21 @@ pub(super) fn build(
     let (file, from) = match start {
         Start::Earlier(Built { file, opened }) => (file, Some(opened)),
         Start::Live(live, former) if copy_of(&live, &fresh.create()?) => (fresh, Some(former)),
+        // A copy that has failed, or whose source changed meanwhile, has unknown bytes and is no start.
         Start::Live(..) | Start::Nothing => fresh.create().map(|_| (fresh, None))?,
     };
-    let from = from.as_ref().map(|it| it.version);
-    store.write_version((staging, &staging.open_ours(&file.name)?), from, opened.version)?;
+    let from = from.as_ref().map(|former| former.version);
+    store.write_version(staging, &staging.open_ours(&file.name)?, from, opened.version)?;
     Ok(Built { file, opened })
 }
 
-/// Clones or copies a file of the folder. Returns whether it has stayed the same meanwhile.
+/// Clones or copies a file of the folder. Returns whether that has worked, and the file has stayed the same meanwhile.
 fn copy_of(live: &LiveFile, to: &File) -> bool {
     let is_cloned = to.timed_clone_from(live.file()).is_some_and(|clone_time| {
-        // Each patch adds extents, which a clone keeps. A copy starts again with a few.
+        // Each patch adds extents, which a clone keeps, so clones get ever slower. Once a copy would be quicker, the
+        // clone is dropped: a copy starts again with a few extents.
         !Reading::Copy.beats_clone(live.size(), clone_time)
     });
-    let is_made = is_cloned || to.resize(0).is_ok() && copy(live.file(), to, live.size()).is_ok();
+    let is_made = is_cloned || (to.resize(0).is_ok() && copy(live.file(), to, live.size()).is_ok());
     is_made && live.look().is_ok()
 }

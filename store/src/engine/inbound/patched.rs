@@ -1,10 +1,13 @@
-//! Places the versions that have come as [patches](crate::patches).
+//! Places the versions of a service's large files that have come as [patches](crate::patches): the blocks that changed.
 //!
-//! On a standby without readers they are written in place. Anywhere else the version is made in staging, from a copy of
-//! the former one if that is here, and exchanged like any other.
+//! Copying a whole database for a few changed blocks would make a standby's work follow the size of the service. So
+//! where no program can see the file half written, the blocks are written in place. In every other case (`MustCopy`)
+//! the version is made in staging, from a copy of the former one if that is here, and exchanged like any other file.
+//! Both kinds of job run on another thread, while the file waits with `WaitReason::Patching`.
 //!
-//! A kill or a power outage can leave a file with blocks of two versions. It then differs from its row, so the folder does
-//! not count as showing the log, and no service starts on it. It is replaced whole, and is not set aside as a user's change.
+//! A kill or a power outage can leave a file with blocks of two versions. The file then differs from its row, so the
+//! folder does not count as showing the log, and no service starts on it. It is replaced whole, and is not set aside as
+//! a user's change.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +36,27 @@ use crate::placed::{LocalId, Placed, Seen};
 /// How long a version waits for a file to be closed, since a copy costs much more. The watcher opens files too.
 const CLOSE_WAIT_MS: u64 = 500;
 
+/// Why a patch is not written into the file in the folder, so that the version has to be made in staging.
+#[derive(Clone, Copy, Debug)]
+enum MustCopy {
+    /// Programs on this host may read the file, and would see a mixture of two versions. Only a standby of a service
+    /// with `--no-readers` has the admin's word that none does.
+    MayHaveReaders,
+    /// The version also has another mode, owner or extended attributes. In place, those are set only after the write,
+    /// so the new bytes would be exposed under the former permissions.
+    AttributesChange,
+    /// A job is making a copy in staging already. It may be reading this very file, which a write would change.
+    CopyIsRunning,
+    /// A job has ended, and its copy or its error waits to be taken. Writing in place would do the work twice.
+    CopyHasEnded,
+    /// The file is corrupt, or suspected of it. A patch writes only the changed blocks, so the damage would stay and
+    /// pass for the new version.
+    MayBeCorrupt,
+    /// The file is an SQLite database with a journal or write-ahead log beside it. Its version includes the commits in
+    /// that log, so the file alone is not what the patch starts from. An exchange takes the side files away.
+    HasSideFiles,
+}
+
 impl Engine {
     /// The jobs on patches that a simulation has to run. A pass has to follow each.
     #[must_use]
@@ -40,7 +64,8 @@ impl Engine {
         &self.deferred_jobs
     }
 
-    /// Runs a job, and wakes the engine when it is done.
+    /// Runs a job on another thread, which wakes the engine when it is done. In a simulation the job is only queued, so
+    /// that the seed decides when it ends.
     fn start_patch_job<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> T + Send + 'static,
@@ -52,11 +77,15 @@ impl Engine {
         Background::start_then(job, bell)
     }
 
+    /// A handle of the staging directory that a job can take to its thread.
     fn shared_staging(&self) -> Result<Arc<Dir>, WaitReason> {
         self.disk.staging.reopen().map(Arc::new).map_err(WaitReason::Blocked)
     }
 
-    /// Begins to write a patched version into the file of a row, if it may be.
+    /// Begins to write a patched version into the file of a row, if that is safe.
+    ///
+    /// `Ok` means that nothing was begun, and that the caller has to stage the version and exchange the file. Otherwise
+    /// the file waits: for the patch, for a program to close it, or for the write that has just begun.
     pub(super) fn patch_in_place(
         &mut self,
         local: LocalId,
@@ -66,15 +95,20 @@ impl Engine {
         dir: &Dir,
     ) -> Placing<()> {
         let store = self.disk.history.patches().clone();
-        let from =
-            large_content(&record.body).and(row.content()).and_then(|it| store.open_version(it));
+        // A patch leads from one version in the patch store to another. Small files travel whole, in the log.
+        let from = large_content(&record.body)
+            .and(row.content())
+            .and_then(|present| store.open_version(present));
         let (Some(from), Some(seen), &Body::File { content, size }) =
             (from, &row.seen, &record.body)
         else {
             return Ok(());
         };
         let Some(to) = store.open_version(content) else {
-            // RACE: the patch may arrive at any moment. A second look, for staging, would then copy the whole file.
+            // Only a content that is named by a tree of hashes can come as a patch, and none is needed if the whole
+            // file is in staging.
+            // RACE: the patch may arrive at any moment. If the caller went on and found it at a second look, it would
+            // copy the whole file. So the patch is requested here, and the file waits.
             let is_missing = content.is_tree() && !self.look_in_staging(content).surely_exists();
             return if is_missing {
                 Err(self.fetch_patch(id, record, Some(row), content, size).into())
@@ -82,23 +116,14 @@ impl Engine {
                 Ok(())
             };
         };
-        let has_same_rights = row.base.as_ref().is_some_and(|base| {
-            let wanted = self.agreed_of(record).view.attributes;
-            Attributes { mtime: wanted.mtime, ..base.view.attributes.clone() } == wanted
-        });
-        let is_unread =
-            self.index.path_of(id)?.is_some_and(|it| self.order.services.has_no_readers(&it));
-        if !is_unread
-            || !has_same_rights
-            || self.inbound.patch_writes.builds(id)
-            || self.inbound.patch_writes.built.contains_key(&id)
-            || self.scrubs.distrusts(local)
-            || !self.side_files_of(dir, &row.name).is_empty()
-        {
+        if let Some(reason) = self.why_not_in_place(local, row, id, record, dir)? {
+            log::debug!("event=patch_needs_copy name=\"{}\" reason={reason:?}", row.name);
             return Ok(());
         }
         let staging = self.shared_staging()?;
         let Some(file) = open_quietly(dir, &row.name, &seen.stat, &store.scratch(&staging)) else {
+            // The file is open, has a second hard link, or has changed since it was seen. If that lasts, it is replaced
+            // by a copy, so that a program which has it open keeps a whole version.
             let since_ms =
                 *self.inbound.patch_writes.open_since_ms.entry(id).or_insert(self.clock.now_ms);
             return if self.clock.now_ms < since_ms + CLOSE_WAIT_MS {
@@ -115,6 +140,39 @@ impl Engine {
             job,
         );
         Err(WaitReason::Patching.into())
+    }
+
+    /// The first reason against overwriting the file of a row with the version of `record`. Whether a program has the
+    /// file open is checked afterwards, when it is opened for the write.
+    fn why_not_in_place(
+        &self,
+        local: LocalId,
+        row: &Placed,
+        id: FileId,
+        record: &Record,
+        dir: &Dir,
+    ) -> Result<Option<MustCopy>, Fatal> {
+        let changes_only_mtime = row.base.as_ref().is_some_and(|base| {
+            let wanted = self.agreed_of(record).view.attributes;
+            Attributes { mtime: wanted.mtime, ..base.view.attributes.clone() } == wanted
+        });
+        let has_no_readers =
+            self.index.path_of(id)?.is_some_and(|path| self.order.services.has_no_readers(&path));
+        Ok(if !has_no_readers {
+            Some(MustCopy::MayHaveReaders)
+        } else if !changes_only_mtime {
+            Some(MustCopy::AttributesChange)
+        } else if self.inbound.patch_writes.builds(id) {
+            Some(MustCopy::CopyIsRunning)
+        } else if self.inbound.patch_writes.built.contains_key(&id) {
+            Some(MustCopy::CopyHasEnded)
+        } else if self.scrubs.distrusts(local) {
+            Some(MustCopy::MayBeCorrupt)
+        } else if !self.side_files_of(dir, &row.name).is_empty() {
+            Some(MustCopy::HasSideFiles)
+        } else {
+            None
+        })
     }
 
     /// Takes the next step towards a patched version as a whole file in staging. It is there if this returns `Ok`.
@@ -138,16 +196,19 @@ impl Engine {
         }
         let start = match self.inbound.patch_writes.built.remove(&id) {
             Some(Ok(Built { file, opened })) if opened.version == version => {
+                // Under this name it is placed like a fetched file. One that has the name already has the same bytes.
                 return match file.dir.rename_no_replace(&file.name, &file.dir, &whole_name(version))
                 {
                     Ok(()) | Err(FolderError::Exists(_)) => Ok(()),
                     Err(error) => Err(WaitReason::Blocked(error)),
                 };
             }
+            // The log got a newer version during the job. Patching the result further saves another copy.
             Some(Ok(earlier)) => Start::Earlier(earlier),
             Some(Err(error @ PatchError::Disk(errno))) => {
                 return Err(self.patch_refused(error, errno, size));
             }
+            // No job has run, or it failed because of the patches and not the disk: a new one begins.
             Some(Err(_)) | None => {
                 row.and_then(|(local, row)| self.live_start(local, &row)).unwrap_or(Start::Nothing)
             }
@@ -158,7 +219,7 @@ impl Engine {
         Err(WaitReason::Patching)
     }
 
-    /// Asks for a version that the store lacks, as a patch for the version in the row.
+    /// Asks other hosts for a version that the patch store lacks, as a patch for the version in the row.
     fn fetch_patch(
         &mut self,
         id: FileId,
@@ -170,13 +231,17 @@ impl Engine {
         if !self.contents.transfers.fetching.contains(&version)
             && let Ok(Some(path)) = self.index.path_of(id)
         {
-            let basis = row.and_then(|it| large_content(&it.base.as_ref()?.view.body));
+            // The hint goes once, ahead of the fetch. It names the version that is here, so that only the blocks that
+            // differ have to travel.
+            let basis = row.and_then(|row| large_content(&row.base.as_ref()?.view.body));
             self.out.push_back(Outgoing::Content(ContentCommand::PatchHint(version, path, basis)));
         }
         self.fetch_as(version, size, vec![record.author], FetchForm::StagedOrPatches);
         WaitReason::Content(version)
     }
 
+    /// Why a file waits after the disk has refused its copy. A full disk gives up old versions from the history, so
+    /// that the next attempt fits and still leaves `LEFT_BYTES` free.
     fn patch_refused(&self, error: PatchError, errno: Errno, size: u64) -> WaitReason {
         if error.is_no_space() {
             self.disk.history.make_room(size.saturating_add(LEFT_BYTES));
@@ -184,18 +249,21 @@ impl Engine {
         WaitReason::Blocked(FolderError::from_errno(self.disk.staging.path().clone(), errno))
     }
 
-    /// The file of a row as the start of another version, if it has one that the store has too.
+    /// The file of a row as the start of a copy, if the patch store knows its version. Without a start, all blocks of
+    /// the new version are written from the patches.
     fn live_start(&mut self, local: LocalId, row: &Placed) -> Option<Start> {
         let opened: OpenVersion = self.disk.history.patches().open_version(row.content()?)?;
         let dir = self.dir(row.parent).ok()?;
-        // The version of a database includes the commits in its log.
+        // The copy would inherit the damage of a corrupt file. And the version of a database includes the commits in
+        // its write-ahead log, which a copy of the file alone would lose.
         if self.scrubs.distrusts(local) || !self.side_files_of(&dir, &row.name).is_empty() {
             return None;
         }
         Some(Start::Live(LiveFile::open_in(&dir, &row.name, row.seen.as_ref()?.stat).ok()?, opened))
     }
 
-    /// Takes in the jobs that have ended, and the writes in place that end within this time.
+    /// Takes the results of the jobs that have ended, and goes on placing their files. It waits up to `patience` for
+    /// each write in place, and not at all for copies.
     pub(in crate::engine) fn end_patch_jobs(&mut self, patience: Duration) -> Result<(), Fatal> {
         let mut ended = Vec::new();
         while let Some((id, target, result)) = self.inbound.patch_writes.take_written(patience) {
@@ -207,10 +275,12 @@ impl Engine {
         }
         ended.extend(std::iter::from_fn(|| self.inbound.patch_writes.take_built()));
         for id in ended {
+            // Otherwise the file stays among the waiting ones, which a later tick retries.
             if self.may(Activity::Place) && !self.is_short_of_space() {
                 self.try_place(id)?;
             }
         }
+        // A file that no longer waits to be placed needs no copy, which would only take up space in staging.
         let writes = &mut self.inbound.patch_writes;
         let unplaced = &self.inbound.unplaced;
         writes.built.retain(|id, _| unplaced.since_of(*id).is_some());
@@ -218,7 +288,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Writes the row of a file that was given a version in place.
+    /// Records in the row of a file how its write in place has ended.
     fn end_patch_in_place(
         &mut self,
         id: FileId,
@@ -226,28 +296,34 @@ impl Engine {
         result: Result<Stat, PatchError>,
     ) -> Placing<()> {
         let InPlace { local, record, .. } = target;
-        let is_it =
-            |it: &Seen| target.row.seen.as_ref().is_some_and(|then| then.stat.same_inode(&it.stat));
+        let is_written_inode = |now: &Seen| {
+            target.row.seen.as_ref().is_some_and(|then| then.stat.same_inode(&now.stat))
+        };
         let Some(mut row) = self.row(*local)? else { return Ok(()) };
         let is_untouched = row == target.row;
-        let (Some(seen), Some(base)) = (row.seen.as_mut().filter(|it| is_it(it)), &mut row.base)
+        let (Some(seen), Some(base)) =
+            (row.seen.as_mut().filter(|seen| is_written_inode(seen)), &mut row.base)
         else {
+            // The file was deleted or replaced during the write, so the row is not about the written bytes.
             return Ok(());
         };
         let stat = match result {
             Ok(stat) => stat,
             Err(error) => {
                 log::warn!("event=patch_failed name=\"{}\" error=\"{error}\"", row.name);
+                // The file may have blocks of both versions, so its content counts as unknown and is read again.
                 seen.body = None;
                 self.set_row(*local, Some(&row))?;
                 return Ok(self.settle(*local)?);
             }
         };
-        // Whatever the watcher has seen meanwhile may be a user's write, and is read.
+        // If the row has changed during the job, the watcher may have seen a user's write: the file has to be read.
         seen.body = is_untouched.then(|| record.body.clone());
         if is_untouched {
+            // The write changes neither mode nor owner. A difference there is a user's, for the watcher to report.
             seen.stat =
                 Stat { mode: seen.stat.mode, uid: seen.stat.uid, gid: seen.stat.gid, ..stat };
+            // The content is known, so the fresh modification time is no reason to read the whole file.
             self.lifecycle.racy.was_read(*local);
         }
         base.view.body = record.body.clone();
@@ -257,17 +333,20 @@ impl Engine {
         self.inbound.placed_count += 1;
         self.lifecycle.unsynced.insert(*local);
         self.set_row(*local, Some(&row))?;
+        // A possible change by a user is compared first: the log's attributes must not overwrite it.
         if !is_untouched || self.pending.awaits_look(*local) {
             return Ok(self.settle(*local)?);
         }
+        // The file still needs the log's modification time, unless a newer version is about to replace this one.
         if self.index.record(id)?.as_ref() == Some(record) {
             self.set_attributes(*local, record)?;
         }
         Ok(self.flush_journal()?)
     }
 
-    /// Whether a changed file has only blocks of the version in its row and of later ones of the log, so that no user has
-    /// written it. `None` while that is being found out.
+    /// Whether a changed file is what an interrupted write in place has left: each block is from the version in its row
+    /// or from a later one of the log. Such a file is simply replaced, while a user's change is set aside first. So any
+    /// doubt gives `Some(false)`. `None` while a job is still reading the file.
     pub(in crate::engine) fn is_half_patched(
         &mut self,
         local: LocalId,
@@ -275,19 +354,21 @@ impl Engine {
     ) -> Result<Option<bool>, Fatal> {
         let store = self.disk.history.patches().clone();
         let former =
-            row.base.as_ref().and_then(|it| store.open_version(large_content(&it.view.body)?));
+            row.base.as_ref().and_then(|base| store.open_version(large_content(&base.view.body)?));
         let (Some(former), Some(seen), Ok(dir)) = (former, &row.seen, self.dir(row.parent)) else {
             return Ok(Some(false));
         };
+        // A database with side files is never patched in place, and they may hold a program's commits.
         if !self.side_files_of(&dir, &row.name).is_empty() {
             return Ok(Some(false));
         }
+        // A running job counts only if the file has not changed since the job began.
         let begun = self
             .inbound
             .patch_writes
             .verdicts
             .remove(&local)
-            .filter(|(it, _)| it.same_to_ctime(&seen.stat));
+            .filter(|(judged, _)| judged.same_to_ctime(&seen.stat));
         let job = if let Some((_, job)) = begun {
             job
         } else {
@@ -297,20 +378,21 @@ impl Engine {
             // A writer also has versions that the log never got, and those are what it has to set aside.
             let mut later = Vec::new();
             for content in store.descendants(former.version) {
-                later.extend(
-                    self.is_content_known(&Body::File { size: 1, content })?.then_some(content),
-                );
+                // The size only has to differ from 0: an empty content always counts as known.
+                if self.is_content_known(&Body::File { size: 1, content })? {
+                    later.push(content);
+                }
             }
+            // The last look fails if the file has changed while it was read.
             self.start_patch_job(move || {
                 store.is_mixture(live.file(), former.version, &later) == Ok(true)
                     && live.look().is_ok()
             })
         };
         let verdict = job.result(Duration::ZERO);
-        self.inbound
-            .patch_writes
-            .verdicts
-            .extend(verdict.is_none().then_some((local, (seen.stat, job))));
+        if verdict.is_none() {
+            self.inbound.patch_writes.verdicts.insert(local, (seen.stat, job));
+        }
         Ok(verdict)
     }
 }

@@ -1,12 +1,14 @@
-//! Places files: brings the folder to what the log says.
+//! Places files: brings the folder to what the log says, without losing what a user writes at the same moment.
 //!
-//! Exchange first, look after: the new version is made in staging, then one system call swaps it with the file in the
-//! folder, and only then the old file is looked at. The expected version goes to history. Anything else is an edit by a
-//! user: it is safe outside the folder, and is proposed. A look before the exchange could be outdated by the time of
-//! the exchange (traps T10, T12).
+//! Exchange first, look after: the new version is made in staging, a directory beside the folder. One system call swaps
+//! it with the file in the folder, and only then the old file is looked at. The expected version goes to history.
+//! Anything else is an edit by a user: it is safe outside the folder, in quarantine, and is proposed. A look before the
+//! exchange could be outdated by the time of the exchange.
 //!
-//! One thread places files, in log order. A file that has to wait (its content is on its way, its path is blocked, an
-//! edit of this disk is undecided) is overtaken by the rest.
+//! One thread places files, in log order, from the queue `unplaced`. A file that has to wait (its content is on its
+//! way, its path is blocked, an edit of this disk is undecided) moves to `stuck`, and is overtaken by the rest.
+//!
+//! To *settle* a row is to compare disk, base and log again, and to queue whatever follows from that.
 
 use pickbox_fs::{Dir, FolderError, Found};
 use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
@@ -47,6 +49,7 @@ impl Engine {
         if !self.may(Activity::Place) {
             return Ok(());
         }
+        // Files that waited behind a large one are from earlier entries than those in the queue.
         self.place_later(PLACED_PER_PASS_MAX)?;
         for id in self.inbound.unplaced.first(PLACED_PER_PASS_MAX) {
             if self.lacks_space_for(id)? {
@@ -55,12 +58,13 @@ impl Engine {
             self.inbound.unplaced.take(id);
             self.try_place(id)?;
         }
+        // Under the rule `order=strict`, the files just placed may have been all that others waited for.
         self.place_strict(PLACED_PER_PASS_MAX)?;
         self.flush_journal()
     }
 
-    /// Whether the disk is too full to place a file. The check writes the journal too, so most new files go without
-    /// it: they write the journal themselves, with their intent.
+    /// Whether the disk is too full to place a file. A fresh check writes the journal too, so most new files rely on
+    /// the last result: they write the journal anyway, when they note the row that they are about to get.
     fn lacks_space_for(&mut self, id: FileId) -> Result<bool, Fatal> {
         self.inbound.unchecked_files += 1;
         if self.inbound.unchecked_files < NEW_FILES_PER_CHECK && self.row_of(id)?.is_none() {
@@ -78,14 +82,16 @@ impl Engine {
             && self.may(Activity::Place)
     }
 
-    /// Places the files that waited for these bytes. Those beyond the bounds of a pass and of memory fetch them again.
+    /// Places the files that waited for this small content, which a peer has sent. Files beyond the bounds of a pass
+    /// and of memory fetch it again.
     pub(in crate::engine) fn bytes_came(
         &mut self,
         content: ContentId,
         bytes: &[u8],
     ) -> Result<(), Fatal> {
         for id in self.inbound.stuck.waiting_for(content).into_iter().take(PLACED_PER_PASS_MAX) {
-            // A file that changed while it waited may have its newer content in memory.
+            // A file that changed while it waited may have its newer content in memory, which these bytes would
+            // replace.
             if self.inbound.incoming.has_room_for(bytes)
                 && content_of(self.index.record(id)?.as_ref()) == Some(content)
             {
@@ -95,8 +101,8 @@ impl Engine {
         self.content_came(content)
     }
 
-    /// Places the files that waited for a content that is here now. The last row reaches the journal with the next
-    /// intent, or at the end of the pass.
+    /// Places the files that waited for a content that is here now, and then those that waited behind them. To save a
+    /// write, the journal is not flushed: the next file or the end of the pass does that.
     pub(in crate::engine) fn content_came(&mut self, content: ContentId) -> Result<(), Fatal> {
         if !self.may(Activity::Place) {
             return Ok(());
@@ -112,6 +118,7 @@ impl Engine {
             }
         }
         self.place_later(LATER_MAX)?;
+        // Symlinks and refs of git that wait for a large file which they lead to may be free to go now.
         for id in self.inbound.stuck.next_together(LATER_MAX) {
             self.try_place(id)?;
         }
@@ -128,7 +135,7 @@ impl Engine {
             if matches!(self.inbound.stuck.get(id), Some(WaitReason::Later(_)))
                 && !self.inbound.unplaced.has_turn(id)
             {
-                // All behind it have to wait too.
+                // It was tried and still waits for a large file, so all behind it have to wait too.
                 break;
             }
         }
@@ -159,13 +166,15 @@ impl Engine {
     /// Places a file, or notes why it has to wait.
     pub(in crate::engine) fn try_place(&mut self, id: FileId) -> Result<(), Fatal> {
         if self.inbound.unplaced.has_turn(id) {
-            // It changed while it waited, so it is placed after earlier changes.
+            // It changed while it waited and is in the queue again. Placing it now would overtake earlier changes.
             return Ok(());
         }
         self.inbound.tried_count += 1;
         if let Some(WaitReason::Blocked(_)) = self.inbound.stuck.get(id) {
+            // A cached handle of a renamed directory would put its former path into the error.
             self.close_moved_parents(id)?;
         }
+        // Where this host takes the cuts of a service, the service owns the files: the next cut compares them instead.
         let placed = if self.divert_file(id)? {
             Ok(())
         } else {
@@ -174,6 +183,7 @@ impl Engine {
                 None => or_waits(self.place_file(id))?,
             }
         };
+        // A read-only directory refuses a daemon that is not root. It is made writable for a second attempt.
         let placed = match placed {
             Err(refused @ WaitReason::Blocked(_)) => or_waits(self.place_in_closed(id, refused))?,
             placed => placed,
@@ -182,6 +192,7 @@ impl Engine {
         match placed {
             Ok(()) => {
                 let left = self.inbound.stuck.remove(id);
+                // `left` is a content for which no file waits any more.
                 self.release_unwanted(left);
                 self.inbound.unplaced.placed(id, self.clock.now_ms);
                 self.inbound.incoming.remove(id);
@@ -193,6 +204,8 @@ impl Engine {
                 {
                     self.metrics.counters.blocked += 1;
                     if let FolderError::NoSpace(_) = error {
+                        // This may be a quota, which the check for free space does not show. The history is trimmed to
+                        // make room.
                         self.disk.history.note_refusal(INLINE_BYTES_MAX);
                     }
                     if self.may_log() {
@@ -204,6 +217,7 @@ impl Engine {
                 self.inbound.unplaced.waits(id);
                 let left = self.inbound.stuck.insert(id, why);
                 self.release_unwanted(left);
+                // In a git repository, later changes must not overtake a file that waits for a large one.
                 self.note_wait_in_repository(id)?;
             }
         }
@@ -212,17 +226,22 @@ impl Engine {
 
     /// Why a file must not be placed yet, as far as that is known before the attempt.
     fn reason_to_wait(&mut self, id: FileId) -> Result<Option<WaitReason>, Fatal> {
+        // A file whose placing only ever queues it again would keep the engine busy.
         if let Some(until_ms) = self.inbound.unplaced.rests_until_ms(id, self.clock.now_ms) {
             return Ok(Some(WaitReason::Repeats { until_ms }));
         }
+        // Some files must not appear before an earlier large file that is still on its way.
         if let Some(reason) = self.waits_for_content(id)? {
             return Ok(Some(reason));
         }
+        // A directory must not take files that the log has deleted along to its new path.
         Ok(self.has_to_be_emptied(id)?.then_some(WaitReason::RemovalsFirst))
     }
 
+    /// Makes one attempt to create, update or remove a file, as the log says.
     pub(in crate::engine) fn place_file(&mut self, id: FileId) -> Placing<()> {
         debug_assert!(!self.is_recovering(), "the rows may be older than the disk");
+        // While another thread writes into the file, its row does not describe it.
         if self.inbound.database_writes.has(id) {
             return Err(WaitReason::DatabaseInUse(DatabaseWait::Writing, None).into());
         }
@@ -231,6 +250,7 @@ impl Engine {
         }
         let record = self.index.record(id)?;
         let local = self.row_of(id)?;
+        // Ignored paths and the journals of SQLite databases belong to this host alone, and have steps of their own.
         if self.place_ignored(id, record.as_ref(), local)?
             || self.place_side_file(record.as_ref(), local)?
         {
@@ -252,6 +272,7 @@ impl Engine {
     fn await_rights_above(&self, record: &Record) -> Placing<()> {
         let mut at = record.parent;
         for _ in 0..PARENTS_MAX {
+            // Usually nothing waits for the name service, and no record has to be read.
             if at == FileId::ROOT || !self.inbound.stuck.awaits_accounts() {
                 break;
             }
@@ -270,16 +291,18 @@ impl Engine {
             return Ok(());
         }
         let Some(mut row) = self.row(local)? else { return Ok(()) };
-        let is_aside = row.state() == RowState::Evicted && row.seen.is_some();
-        // A file that a directory replaces needs no name in the folder.
+        let is_evicted = row.state() == RowState::Evicted && row.seen.is_some();
+        // An evicted file waits in quarantine for its name. If it is unedited and a directory replaces it, it need not
+        // come back first.
         let seen = row.seen.as_ref().and_then(|seen| seen.body.as_ref());
         let is_replaced = record.body == Body::Directory
             && row.base.as_ref().is_some_and(|base| {
                 base.view.body != Body::Directory && seen == Some(&base.view.body)
             });
-        if (is_aside && !is_replaced) || self.leaves_quarantine_unread(&row, record)? {
+        if (is_evicted && !is_replaced) || self.leaves_quarantine_unread(&row, record)? {
             // It may have been edited. Only in the folder can its content be read and replicated.
             if self.pending.is_in_flight(local) {
+                // The outcome of its proposal may give it another place.
                 return Err(WaitReason::Row(local).into());
             }
             self.relocate(local, record)?;
@@ -294,16 +317,19 @@ impl Engine {
             Decision::Place(Parts { place: Part::Change, content: Part::Change, .. })
                 if is_leaf && record.body == Body::Directory =>
             {
-                // Moving it first could wait for ever: a deleted directory may have its new name, with entries that
-                // belong into this one. As a new directory, it takes that one over.
+                // A file becomes a directory under another name. Moving the file first could wait for ever: a deleted
+                // directory may have the new name, with entries that belong into this one. So the file is removed, and
+                // a new directory takes that one over.
                 self.take_away(local)?;
                 if self.row_of(id)?.is_some() {
+                    // It was not removed, and one file of the log cannot have two rows.
                     return Err(WaitReason::Row(local).into());
                 }
                 self.place_new(id, record)
             }
             Decision::Place(parts) if row.seen.is_some() => {
                 self.update_parts(local, id, record, parts)?;
+                // A user here may have renamed a directory above without having seen this version.
                 Ok(self.edit_arrived(&row)?)
             }
             Decision::Place(_) => {
@@ -312,6 +338,7 @@ impl Engine {
                 self.set_row(local, None)?;
                 self.place_new(id, record)
             }
+            // The disk is up to date, or has a change of its own that is sent first.
             _ => {
                 self.settle(local)?;
                 Ok(())
@@ -351,6 +378,7 @@ impl Engine {
         }
     }
 
+    /// Brings the parts of a file that the log has changed to the disk: its place, then its content or attributes.
     fn update_parts(
         &mut self,
         local: LocalId,
@@ -361,6 +389,7 @@ impl Engine {
         if parts.place == Part::Change {
             self.relocate(local, record)?;
         }
+        // New attributes alone are set on the file itself, unless that would change another hard link too.
         if parts.content == Part::Change
             || (parts.attributes == Part::Change && self.is_hard_link_under_writer(local)?)
         {
@@ -370,21 +399,22 @@ impl Engine {
         } else if self
             .row(local)?
             .and_then(|row| row.base)
-            .is_some_and(|it| it.version != record.version)
+            .is_some_and(|base| base.version != record.version)
         {
-            // On its former version, the next edit would be a conflict.
+            // Only the version differs. The base has to take it, or the next edit would be a conflict.
             self.settle(local)?;
         }
         Ok(())
     }
 
-    /// Whether a file in a directory with a writer has a second hard link, which new attributes would change too. The other
-    /// hosts would put each link back in turn for ever, and the writer would spoil a restore.
+    /// Whether a file in a directory with the rule `writer` has a second hard link, which new attributes would change
+    /// too. On a standby, that change would count as a user's and be put back, for each link in turn and for ever. On
+    /// the writer, a restore would leave the other link with a wrong mode. An exchange breaks the link.
     fn is_hard_link_under_writer(&mut self, local: LocalId) -> Result<bool, Fatal> {
         let Some(row) = self.row(local)? else { return Ok(false) };
         Ok((self.fence_around(&row)?.is_some() || self.own_directory(local)?.is_some())
             && self.dir(row.parent).is_ok_and(|dir| {
-                dir.look(&row.name).is_surely(|it| it.kind != Kind::Directory && it.nlink > 1)
+                dir.look(&row.name).is_surely(|stat| stat.kind != Kind::Directory && stat.nlink > 1)
             }))
     }
 
@@ -412,6 +442,7 @@ impl Engine {
         }
         for id in missing.into_iter().rev() {
             match self.row_of(id)? {
+                // A user here has deleted it, and that awaits approval. Ordinary placing would wait for the decision.
                 Some(local) if self.pending.is_held(local) => self.revive(local, id)?,
                 _ => self.place_file(id)?,
             }
@@ -423,16 +454,19 @@ impl Engine {
     /// Removes a file from the folder that the log has deleted.
     pub(in crate::engine) fn take_away(&mut self, local: LocalId) -> Placing<()> {
         let Some(row) = self.row(local)? else { return Ok(()) };
+        // `None` means that it is gone here too.
         let Some(actual) = self.decided(local, &row)? else {
             self.set_row(local, None)?;
             return Ok(());
         };
+        // A local change wins over the deletion, and is sent.
         if reconcile(None, row.base.as_ref(), Some(&actual)) != Decision::Remove {
             self.settle(local)?;
             return Ok(());
         }
         if self.tables()?.is_nameless(local)? {
-            // Another file has its name, and must not be taken for it.
+            // Another row has taken its name, so a removal by name would hit the wrong file. The row waits until its
+            // own file is found elsewhere, or counts as deleted.
             if !self.pending.is_missing(local) {
                 self.mark_missing(local);
             }
@@ -440,44 +474,60 @@ impl Engine {
         }
         let dir = self.dir_step(row.parent)?;
 
+        // The removal changes the time of the directory, which must not count as an edit.
         self.directory_loses_entry(&row, &dir);
         if actual.body == Body::Directory {
-            return match self.remove_directory(local, &dir, &row.name)? {
-                Ok(()) | Err(FolderError::Absent(_)) => {
-                    self.children_vanish(local)?;
-                    self.set_row(local, None)?;
-                    Ok(())
-                }
-                // Something in it is not in the log: it will be proposed, and the directory with it.
-                Err(FolderError::NotEmpty(_) | FolderError::NotDirectory(_))
-                    if row.parent == LocalId::QUARANTINE =>
-                {
-                    if self.is_being_emptied(local)? {
-                        return Err(WaitReason::RemovalsFirst.into());
-                    }
-                    // The watcher does not list quarantine: the directory goes back into the folder.
-                    let base = row.base.clone();
-                    self.return_to_folder(local, row)?;
-                    Ok(self.keep_deleted(local, base)?)
-                }
-                Err(error @ FolderError::NotEmpty(_)) => {
-                    self.remove_orphans_in(local)?;
-                    if self.holds_only_ignored(local, &row)? {
-                        self.keep_for_ignored(local);
-                        return Ok(());
-                    }
-                    let waits = self.examine_and_wait(error, row.parent, &row.name);
-                    if matches!(&waits, Err(NotPlaced::Waits(why)) if why.is_undecided()) {
-                        self.ask_rescan(local)?;
-                    }
-                    waits
-                }
-                Err(error) => self.examine_and_wait(error, row.parent, &row.name),
-            };
+            self.take_away_directory(local, row, &dir)
+        } else {
+            self.take_away_file(local, row, &dir)
         }
+    }
+
+    /// Removes a deleted directory from `parent`. Only rmdir(2) is used, so entries that the log does not know survive.
+    fn take_away_directory(&mut self, local: LocalId, row: Placed, parent: &Dir) -> Placing<()> {
+        match self.remove_directory(local, parent, &row.name)? {
+            Ok(()) | Err(FolderError::Absent(_)) => {
+                self.children_vanish(local)?;
+                self.set_row(local, None)?;
+                Ok(())
+            }
+            Err(FolderError::NotEmpty(_) | FolderError::NotDirectory(_))
+                if row.parent == LocalId::QUARANTINE =>
+            {
+                if self.is_being_emptied(local)? {
+                    return Err(WaitReason::RemovalsFirst.into());
+                }
+                // Something here is not in the log and has to be proposed. The watcher does not list quarantine, so the
+                // directory goes back into the folder. It stays deleted unless a new entry is found in it.
+                let base = row.base.clone();
+                self.return_to_folder(local, row)?;
+                Ok(self.keep_deleted(local, base)?)
+            }
+            Err(error @ FolderError::NotEmpty(_)) => {
+                // The journal of a deleted database is never replicated, and would keep the directory for ever.
+                self.remove_orphans_in(local)?;
+                // Ignored files exist only on this host, so they must not be deleted, and keep their directory.
+                if self.holds_only_ignored(local, &row)? {
+                    self.keep_for_ignored(local);
+                    return Ok(());
+                }
+                let waits = self.examine_and_wait(error, row.parent, &row.name);
+                if matches!(&waits, Err(NotPlaced::Waits(why)) if why.is_undecided()) {
+                    // It may have an entry that the watcher has not reported.
+                    self.ask_rescan(local)?;
+                }
+                waits
+            }
+            Err(error) => self.examine_and_wait(error, row.parent, &row.name),
+        }
+    }
+
+    /// Moves a deleted file or symlink from `dir` to staging, and only then decides whether it is the expected version.
+    fn take_away_file(&mut self, local: LocalId, row: Placed, dir: &Dir) -> Placing<()> {
         // The name says which file it was, in case this process ends before it is put into history.
         let out = displaced_name(&row);
-        let written = self.was_written(local, &row, &dir);
+        let written = self.was_written(local, &row, dir);
+        // An SQLite database waits for its connections, and its side files leave with it.
         let database = self.hold_database(local, &row)?;
         let database = self.detach_database(&row, database)?;
         if let Err(error) = dir.rename_no_replace(&row.name, &self.disk.staging, &out) {
@@ -487,9 +537,11 @@ impl Engine {
         self.set_row(local, None)?;
         let Some(seen) = row.seen else { return Ok(()) };
         let Found::Present(stat) = self.disk.staging.look(&out) else {
+            // A file that cannot be examined may be an edit.
             return Ok(self.quarantine_it(&out, seen, row.base)?);
         };
-        let body = seen.body.clone().filter(|_| seen.stat.same_content_hint(&stat));
+        // Other metadata than expected means that a user wrote to it at the last moment: its content is unknown.
+        let body = if seen.stat.same_content_hint(&stat) { seen.body.clone() } else { None };
         let seen = Seen { body: None, ..seen };
         let seen = self.seen(stat, body, Some(&seen));
         if !self.retire_database(local, database, &out, &seen, row.base.as_ref())? {
@@ -498,7 +550,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Removes a directory that is empty but for leftovers.
+    /// Removes a directory that is empty but for leftovers: disposable ignored files and dead sockets. At a level of
+    /// the cluster that does not protect ignored files yet, leftovers keep the directory.
     pub(super) fn remove_directory(
         &mut self,
         local: LocalId,
@@ -521,9 +574,11 @@ impl Engine {
         parent: LocalId,
         name: &Name,
     ) -> Placing<()> {
+        // A socket on which nobody listens is removed, so the next attempt finds the name free.
         if self.remove_dead_socket(&error, parent, name) {
             return Err(WaitReason::Retry.into());
         }
+        // Ignored and special files are never replicated, so no look would end the wait. A person has to remove them.
         if self.is_ignored_in_the_way(&error, parent, name)? {
             return Err(WaitReason::Blocked(error).into());
         }
@@ -537,8 +592,11 @@ impl Engine {
             | FolderError::WrongKind(_)
             | FolderError::Unstable(_)
             | FolderError::NotEmpty(_) => {
+                // A user has changed something here. The cached handle may be of a directory that was moved or
+                // replaced.
                 self.disk.dirs.remove(&parent);
                 self.ask_while_waiting(parent, name)?;
+                // If an entry with pending work keeps the directory, the wait names that entry.
                 if let (FolderError::NotEmpty(_), Some((there, _))) =
                     (error, self.row_at(parent, name)?)
                     && let Some(entry) = self.busy_entry_of(there)?

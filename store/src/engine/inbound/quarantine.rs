@@ -1,12 +1,15 @@
-//! Files that left the folder and are not settled yet.
+//! Decides what becomes of files that have left the folder: an old version goes to the history, an edit to the log.
 //!
-//! Two kinds of rows are in quarantine:
+//! Until that is known, a file waits in *quarantine*, a directory beside the folder that the watcher does not see. The
+//! *sweep* visits its rows at each tick. There are two kinds:
 //!
 //! - An *evicted* file belongs to the log and waits until its own name is free. Cycles of renames are resolved this
 //!   way. Its base says that it is in quarantine, so that comparing brings it back.
 //! - A *displaced* file came out of the folder when a newer version went in, or when the log deleted it. Its base says
 //!   where it was. Only its content matters: the expected version goes to history as soon as no program can write to it
-//!   any more. Anything else is an edit, and is proposed on the base that it was made from (traps T10 to T12).
+//!   any more. Anything else is an edit, and is proposed on the base that it was made from.
+//!
+//! A file that cannot be proposed from here *returns* to the folder as a new one, usually named like a conflict copy.
 
 use pickbox_fs::{Dir, FolderError, Found};
 use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
@@ -50,7 +53,8 @@ impl Engine {
         let file = base.as_ref().map(|base| base.id).or_else(|| file_of_staged(name));
         let displaced = Displaced { file, mtime: seen.stat.mtime };
         match (seen.stat.kind, &seen.body) {
-            // The history would take it from its owner, and delete it in the end, while the mount still shows it.
+            // A bind mount shows this very file, as in a container. The history would take it from its owner, and
+            // delete it in the end, while the mount still shows it.
             _ if self.mounts.shows_file(&seen.stat) => {}
             (Kind::Symlink, Some(_)) => {
                 // The log has its target.
@@ -60,19 +64,21 @@ impl Engine {
                 return Ok(());
             }
             (Kind::File, Some(Body::File { content: UNREADABLE, .. })) => {
-                // It was repaired, and has no bytes to keep.
+                // The disk could not read it and a sound copy has replaced it, so it has no bytes to keep.
                 let staging = &self.disk.staging;
                 if writers(staging, name) == Writers::None && staging.unlink(name).is_ok() {
                     return Ok(());
                 }
             }
+            // The usual case: the expected version, which no program has open for writing.
             (Kind::File, Some(Body::File { content, size }))
                 if self.keep_if_closed(name, *content, *size, displaced) =>
             {
                 return Ok(());
             }
+            // Other bytes in a file that nobody wrote are corruption. As an edit, they would spread to all hosts.
             _ if written == Written::No && self.keep_rotten(name, seen) => return Ok(()),
-            // If the disk refuses it as history, it waits in quarantine.
+            // It may be an edit, may still get one, or the history has refused it.
             _ => {}
         }
         self.quarantine_it(name, seen.clone(), base)
@@ -84,7 +90,8 @@ impl Engine {
         self.is_kept(content, &kept)
     }
 
-    /// The same if it has this content and no writer. It is opened once for all of that.
+    /// Moves a file from staging to history if it has this content and no writer, and returns whether it did. The file
+    /// is opened once for all of that.
     fn keep_if_closed(
         &mut self,
         name: &Name,
@@ -97,6 +104,7 @@ impl Engine {
             Ok(file) => file,
             // It may have a writer, and the sweep tries again.
             Err(FolderError::Other { .. } | FolderError::Unstable(_)) => return false,
+            // The daemon may not open it. A large file is judged by its metadata anyway, and that was as expected.
             Err(_) => return size > INLINE_BYTES_MAX && self.keep_in_history(name, content),
         };
         let Some(stat) = stat_if_closed_with(staging, name, &file, content, size) else {
@@ -108,13 +116,15 @@ impl Engine {
         self.is_kept(content, &kept)
     }
 
-    /// A version can reach the history long after it was forgotten: it was ignored, or a program had it open.
+    /// Removes a content from the history again if a user has asked to forget it. A version can reach the history long
+    /// after that: it was ignored, or a program had it open.
     fn drop_if_forgotten(&self, content: ContentId) {
         if self.is_live() && self.index.is_forgotten(content).unwrap_or(false) {
             drop(self.disk.history.drop_object(content));
         }
     }
 
+    /// Ends an attempt to put a content into the history, and returns whether it has succeeded.
     fn is_kept(&mut self, content: ContentId, kept: &Result<Stored, FolderError>) -> bool {
         self.drop_if_forgotten(content);
         if let Err(error) = kept
@@ -135,7 +145,7 @@ impl Engine {
         let local = self.rows.new_id();
         let stood = base.as_ref().map(|base| &base.view.place.name);
         let file = base.as_ref().map(|base| base.id).or_else(|| file_of_staged(name));
-        let kept = kept_name((self.incarnation, local), file, stood);
+        let kept = kept_name(self.incarnation, local, file, stood);
         // Its content is read once no program writes to it any more.
         let seen = Some(Seen { body: None, ..seen });
         let row = Placed { parent: LocalId::QUARANTINE, name: kept, seen, base, hold: None };
@@ -149,7 +159,10 @@ impl Engine {
             if self.may_log() {
                 log::warn!("event=quarantine_failed error=\"{error}\"");
             }
-            if let Some(seen) = row.seen.filter(|_| !matches!(error, FolderError::Absent(_))) {
+            // Unless it is gone, it stays in staging and may be an edit: each tick tries the move again.
+            if let Some(seen) = row.seen
+                && !matches!(error, FolderError::Absent(_))
+            {
                 self.inbound.stranded.insert(name.clone(), (seen, row.base));
             }
             return self.set_row(local, None);
@@ -160,7 +173,7 @@ impl Engine {
 
     /// The name in quarantine for a row that is in the folder.
     pub(in crate::engine) fn quarantine_name(&self, local: LocalId, row: &Placed) -> Name {
-        kept_name((self.incarnation, local), row.base.as_ref().map(|base| base.id), Some(&row.name))
+        kept_name(self.incarnation, local, row.base.as_ref().map(|base| base.id), Some(&row.name))
     }
 
     /// Notes that a file of the log is in quarantine until its own name is free.
@@ -175,7 +188,7 @@ impl Engine {
         self.set_row(id, Some(&evicted(row, kept)))
     }
 
-    /// Tries to settle the next rows in quarantine.
+    /// Tries to settle the next rows in quarantine. A sweep is bounded, and the next one goes on where it ended.
     pub(in crate::engine) fn sweep_quarantine(&mut self) -> Result<(), Fatal> {
         self.inbound.hashes.retain(|id| self.pending.quarantined_ms(id).is_some());
         let after = std::mem::take(&mut self.inbound.swept);
@@ -192,7 +205,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Whether a row below a directory is still to be proposed, or waits for the outcome of its proposal.
+    /// Whether a row below a directory is still to be proposed, or waits for the outcome of its proposal. With too many
+    /// rows to check, the answer is yes.
     fn has_proposals_below(&self, id: LocalId) -> Result<bool, Fatal> {
         let Some(rows) = self.rows().below(id, SWEPT_MAX)? else { return Ok(true) };
         for below in rows {
@@ -206,7 +220,12 @@ impl Engine {
 
     /// Settles a row in quarantine as far as that is possible now.
     pub(in crate::engine) fn sweep_one(&mut self, id: LocalId, row: Placed) -> Result<(), Fatal> {
-        if self.pending.is_in_flight(id) || self.pending.is_refused(id) || self.is_recovering() {
+        // The log has yet to decide about its edit, or has refused it. Either way this is the only copy.
+        if self.pending.is_in_flight(id) || self.pending.is_refused(id) {
+            return Ok(());
+        }
+        // After a power outage the rows may be older than the disk, until the scan has ended.
+        if self.is_recovering() {
             return Ok(());
         }
         if row.base.is_none() && !self.has_scanned() {
@@ -223,6 +242,7 @@ impl Engine {
             return self.drop_rows_from(id);
         }
         let (Some(seen), Some(stat)) = (&row.seen, now) else {
+            // The row has no file any more. It stays only while the rows below it need a parent.
             if self.has_proposals_below(id)? {
                 return Ok(());
             }
@@ -234,9 +254,12 @@ impl Engine {
             // A user replaced it before a directory above left the folder. The row's own file is placed anew.
             return self.return_to_folder(id, row);
         }
+        // An SQLite database may have commits in its write-ahead log, which its own bytes do not show.
         if self.sweep_database(id, &row, &stat)? {
             return Ok(());
         }
+        // An outage has undone the move of this old version into the history. As an edit it would replace the current
+        // one.
         if self.is_left_by_outage(&row, stat)? {
             return self.finish_unread(id, row, stat);
         }
@@ -244,31 +267,42 @@ impl Engine {
             // It cannot be proposed from here: its directories have to be made again.
             return self.return_to_folder(id, row);
         }
-        let waits = self.waits_for_its_name(id, &row)?;
-        if waits {
-            let is_unread = stat.kind != Kind::Directory
-                && (seen.body.is_none() || !seen.stat.same_content_hint(&stat));
+        self.sweep_present(id, row, stat)
+    }
+
+    /// Settles an ordinary row in quarantine, whose file is there and has this `stat` now.
+    fn sweep_present(&mut self, id: LocalId, row: Placed, stat: Stat) -> Result<(), Fatal> {
+        let Some(seen) = &row.seen else { return Ok(()) };
+        let is_content_unknown = seen.body.is_none() || !seen.stat.same_content_hint(&stat);
+        let waits_for_name = self.waits_for_its_name(id, &row)?;
+        if waits_for_name {
+            // An unread file may hold an edit, so a flush must not pass it.
+            let is_unread = stat.kind != Kind::Directory && is_content_unknown;
             self.pending.keep_quarantined(id, Quarantined::ForName { is_unread });
+            if self.leave_to_placing(id, &row)? {
+                return Ok(());
+            }
         }
-        if waits && self.leave_to_placing(id, &row)? {
-            return Ok(());
-        }
+        // A row that waits for a name and gets here will not get one: the log has deleted its file, or it is ignored.
         if stat.kind == Kind::Directory {
             if seen.body.is_none() && !row.is_displaced() {
+                // Nothing is decided about an unread row, and the watcher cannot read it here.
                 return self.record_content(id, row, stat, Body::Directory);
             }
-            if waits && self.is_overdue(&row) {
+            if waits_for_name && self.is_overdue(&row) {
                 return self.settle_aside(id, &row);
             }
             return self.sweep_directory(id, row);
         }
-        if seen.body.is_none() || !seen.stat.same_content_hint(&stat) {
+        if is_content_unknown {
             return self.read_displaced(id, row, stat);
         }
-        if waits {
+        if waits_for_name {
             return if self.is_overdue(&row) { self.settle_aside(id, &row) } else { Ok(()) };
         }
         if row.base.is_none() && !self.is_seen_known(&row)? {
+            // The log never had these bytes. In the history no command would list them, and a small disk would drop
+            // them.
             return self.return_to_folder(id, row);
         }
         if self.is_edit(&row)? {
@@ -290,8 +324,9 @@ impl Engine {
         Ok(())
     }
 
-    /// Has a row that waits for its name placed, and returns whether that settles it. Its content is read after it is back
-    /// in its place, unless that is ignored.
+    /// Makes sure that a row which waits for its name is going to be placed. Its content is read once it is back in the
+    /// folder. Returns false if the sweep has to deal with it: the log has deleted its file, or it is unread and its
+    /// path is ignored, where the watcher would never read it.
     fn leave_to_placing(&mut self, id: LocalId, row: &Placed) -> Result<bool, Fatal> {
         let Some(base) = &row.base else { return Ok(false) };
         let Some(record) = self.index.record(base.id)? else { return Ok(false) };
@@ -320,19 +355,19 @@ impl Engine {
         Ok(self.row_of(base.id)?.is_none_or(|stands_in| stands_in == id))
     }
 
-    /// Whether a file waits for its name but is not queued to be placed. Its record is looked up then.
+    /// Whether a file waits for its name but is not queued to be placed, so that only the sweep can bring it forward.
     fn is_overdue(&self, row: &Placed) -> bool {
         row.base.as_ref().is_some_and(|base| self.inbound.unplaced.since_of(base.id).is_none())
     }
 
-    /// Settles a row that waits for its name, as the one that stands for its file: another row may have done so, and be
-    /// gone.
+    /// Compares a row that waits for its name with the log. The row is written first, so that it is the one that stands
+    /// for its file: another row may have done so, and be gone.
     fn settle_aside(&mut self, id: LocalId, row: &Placed) -> Result<(), Fatal> {
         self.set_row(id, Some(row))?;
         self.settle(id)
     }
 
-    /// Whether the content of a row without a file is known elsewhere.
+    /// Whether the log or its history knows the content of a row that has no base, so that nothing is lost with it.
     fn is_seen_known(&self, row: &Placed) -> Result<bool, Fatal> {
         let Some(body) = row.seen.as_ref().and_then(|seen| seen.body.as_ref()) else {
             return Ok(false);
@@ -340,14 +375,16 @@ impl Engine {
         let Some(before) = content_before_save(&former_name(&row.name)) else {
             return self.is_content_known(body);
         };
-        // A program has saved this file. That is an edit even if some other file has the same bytes.
+        // The name says that this is an old version, to which a program has written through a mount. That is an edit
+        // even if some other file has the same bytes, so only its former and its file's current content count as known.
         let agreed = former_file(&row.name).map_or(Ok(None), |id| self.index.record(id))?;
         Ok(row.content() == Some(before) || agreed.is_some_and(|agreed| agreed.body == *body))
     }
 
     /// Whether a displaced file was edited: neither its base nor the log has its content.
     fn is_edit(&self, row: &Placed) -> Result<bool, Fatal> {
-        let (Some(base), Some(body)) = (&row.base, row.seen.as_ref().and_then(|s| s.body.as_ref()))
+        let (Some(base), Some(body)) =
+            (&row.base, row.seen.as_ref().and_then(|seen| seen.body.as_ref()))
         else {
             return Ok(false);
         };
@@ -363,7 +400,7 @@ impl Engine {
         let is_read = row
             .seen
             .as_ref()
-            .is_some_and(|it| it.body.is_some() && it.stat.same_content_hint(&stat));
+            .is_some_and(|seen| seen.body.is_some() && seen.stat.same_content_hint(&stat));
         if stat.kind == Kind::File && !is_read {
             let file = self.disk.quarantine.open_read(&row.name).ok();
             let Some((hash, size)) = file.and_then(|file| hash_file(&file).ok()) else {
@@ -376,7 +413,8 @@ impl Engine {
         self.finish_displaced(id, &row)
     }
 
-    /// Moves a displaced file that was not edited to history.
+    /// Moves a displaced file that was not edited to history, as soon as no program can write to it any more. A later
+    /// write would spoil the old version, and be lost as an edit.
     fn finish_displaced(&mut self, id: LocalId, row: &Placed) -> Result<(), Fatal> {
         let Some(seen) = &row.seen else { return Ok(()) };
         let until_ms =
@@ -388,11 +426,14 @@ impl Engine {
             }
             Writers::Unknown | Writers::None => {}
         }
+        // Through a bind mount of this file, a program can open it again at any time.
         if self.mounts.shows_file(&seen.stat) {
             return self.keep(id, Quarantined::Mounted);
         }
         let done = match &seen.body {
+            // The disk cannot return its bytes, so there is nothing to keep.
             Some(Body::File { content: UNREADABLE, .. }) => self.disk.quarantine.unlink(&row.name),
+            // A write that left size and time alone: the file is an edit after all.
             Some(Body::File { content, size })
                 if !verifies(&self.disk.quarantine, &row.name, *content, *size) =>
             {
@@ -412,6 +453,7 @@ impl Engine {
                 self.drop_if_forgotten(*content);
                 kept.map(drop)
             }
+            // A symlink: the log has its target.
             _ => self.disk.quarantine.unlink(&row.name),
         };
         if let Err(error) = done {
@@ -424,8 +466,8 @@ impl Engine {
         self.set_row(id, None)
     }
 
-    /// Reads a displaced file whose content is not known. A large one goes back into the folder under a name of its
-    /// own, and is replicated like any new file.
+    /// Reads a displaced file whose content is not known, once its writers are done. Only a small edit can be proposed
+    /// from here, with its bytes in the log entry. Peers can pull a large one only from the folder.
     fn read_displaced(&mut self, id: LocalId, row: Placed, stat: Stat) -> Result<(), Fatal> {
         let body = match stat.kind {
             Kind::File if writers(&self.disk.quarantine, &row.name) == Writers::Some => {
@@ -437,11 +479,13 @@ impl Engine {
             Kind::File => match self.disk.quarantine.read_small(&row.name, INLINE_BYTES_MAX) {
                 Ok((stat, Some(data))) => {
                     let content = ContentId::of(&data);
+                    // If it is an edit, the proposal needs the bytes.
                     self.outbound.data.insert(id, content, data);
                     Body::File { size: stat.size, content }
                 }
                 // It belongs to another user, who made it private.
                 Err(FolderError::Blocked { .. }) => return self.judge_by_stat(id, row, stat),
+                // The error is the damage for which it was replaced, so another attempt would fail too.
                 Err(FolderError::Other { .. }) if was_unreadable(&row) => {
                     return self.judge_by_stat(id, row, stat);
                 }
@@ -470,7 +514,7 @@ impl Engine {
         stat: Stat,
         body: Body,
     ) -> Result<(), Fatal> {
-        let read = match self.read_attributes((row.parent, &row.name), &stat, row.seen.as_ref()) {
+        let read = match self.read_attributes(row.parent, &row.name, &stat, row.seen.as_ref()) {
             Ok(read) => read,
             Err(AttributesUnknown::Changed) => return self.keep(id, Quarantined::Unexamined),
             Err(AttributesUnknown::Failed(errno)) => {
@@ -485,14 +529,14 @@ impl Engine {
     /// Decides about a displaced file that is large or unreadable: if size and time are those of its base, it is the
     /// expected version. Otherwise it is an edit, unless it has a known content.
     fn judge_by_stat(&mut self, id: LocalId, row: Placed, stat: Stat) -> Result<(), Fatal> {
-        let same = row.seen.as_ref().is_some_and(|seen| seen.stat.same_content_hint(&stat));
-        let as_agreed = row.base.as_ref().is_some_and(|base| {
+        let is_as_seen = row.seen.as_ref().is_some_and(|seen| seen.stat.same_content_hint(&stat));
+        let is_as_base = row.base.as_ref().is_some_and(|base| {
             let mtime = base.view.attributes.mtime;
             matches!(base.view.body, Body::File { size, .. } if size == stat.size)
                 && mtime == stat.mtime
         });
         let Some(base) = &row.base else { return self.return_to_folder(id, row) };
-        if same && as_agreed {
+        if is_as_seen && is_as_base {
             let body = base.view.body.clone();
             return self.record_content(id, row, stat, body);
         }
@@ -501,6 +545,7 @@ impl Engine {
         known.extend(self.index.record(base.id)?.map(|record| record.body));
         known.retain(|body| matches!(body, Body::File { size, .. } if *size == stat.size));
         known.dedup();
+        // Hashing is worth it only if one of those versions has this size.
         let file = (!known.is_empty()).then(|| self.disk.quarantine.open_read(&row.name).ok());
         let contents: Vec<_> = known
             .iter()
@@ -514,6 +559,7 @@ impl Engine {
             Some(Hashed::Known(body)) if known.contains(&body) => {
                 self.record_content(id, row, stat, body)
             }
+            // It is an edit, or cannot be shown to be none. In the folder it is replicated like any new file.
             _ => self.return_to_folder(id, row),
         }
     }
@@ -530,6 +576,7 @@ impl Engine {
         }
         let into = match into {
             Some(into) if into != id && self.is_directory(into)? => into,
+            // No directory can take its entries, and they may be a user's.
             _ => return self.return_to_folder(id, row),
         };
         if !self.may(Activity::Place) {
@@ -541,15 +588,18 @@ impl Engine {
         let Found::Present(names) = from.names() else { return Ok(()) };
         let mut staying = 0;
         for name in &names {
+            // An ignored entry may be a secret of this host, and must not be replicated because of the move.
             if self.would_be_unignored(id, &from, name, into, &to)? {
                 staying += 1;
             } else {
                 self.hand_over(id, name, &from, into, &to)?;
             }
         }
+        // Only such entries are left. They go back into the folder with their directory.
         if staying > 0 && staying == names.len() {
             return self.return_to_folder(id, row);
         }
+        // If entries are left, the next sweep goes on with them.
         if self.disk.quarantine.rmdir(&row.name).is_err() {
             return Ok(());
         }
@@ -570,6 +620,7 @@ impl Engine {
         to: &Dir,
     ) -> Result<(), Fatal> {
         let known = self.row_at(directory, name)?;
+        // An entry that is being proposed stays where the proposal says, until the outcome is known.
         if let Some((id, _)) = &known
             && self.pending.is_in_flight(*id)
         {
@@ -585,6 +636,8 @@ impl Engine {
                 return self.keep(directory, Quarantined::Failed(error.errno()));
             }
         }
+        // The name is taken. A file of the log is evicted, and placing finds its name. Any other is named like a
+        // conflict copy.
         if let Some((id, row)) = &known
             && row.base.is_some()
         {
@@ -601,7 +654,7 @@ impl Engine {
         }
     }
 
-    /// Notes where an entry is now, and has it looked at.
+    /// Notes that an entry is at `name` in the directory `into` now, and asks the watcher to read it there.
     pub(super) fn handed_over(
         &mut self,
         known: Option<(LocalId, Placed)>,

@@ -1,4 +1,9 @@
 //! Moves files of this disk to where the log has them, and frees names that other files need.
+//!
+//! Renames never overwrite, so the file that has a needed name goes first. If it only has to move elsewhere, it is
+//! *evicted*: it waits in quarantine, a directory beside the folder that the watcher does not see. That resolves cycles
+//! of renames. A rename takes whatever has the name at that moment, so each one is verified afterwards. Before it, the
+//! future row goes to the journal as an *intent*, by which a start after a kill tells it from a user's rename.
 
 use pickbox_fs::{Dir, FolderError, Found};
 use pickbox_types::name::Name;
@@ -20,8 +25,8 @@ use crate::placed::{LocalId, Placed, RowState, Seen};
 const CYCLE_ROWS_MAX: usize = 65_536;
 
 impl Engine {
-    /// Frees a name for a file of the log. Returns a directory that is there already, if the new directory may be the
-    /// same one.
+    /// Frees a name for a file of the log, or waits if that could lose a local change. If `wanted` is a new directory,
+    /// and the directory at the name is not in the log (any more), that one is returned for the caller to join.
     pub(super) fn free_name(
         &mut self,
         parent: LocalId,
@@ -31,9 +36,11 @@ impl Engine {
         let Some((other, row)) = self.row_at(parent, name)? else { return Ok(None) };
         let both_directories = wanted.is_some_and(|(_, record)| record.body == Body::Directory)
             && row.seen.as_ref().is_some_and(|seen| seen.stat.kind == Kind::Directory);
+        // The log is about to decide between the two files.
         if self.pending.is_in_flight(other) {
             return Err(WaitReason::Row(other).into());
         }
+        // An ignored file exists only on this host and is never moved or deleted. A person has to make room.
         if self.is_ignored_row(other, &row)? {
             if self.look(parent, name) == Found::Absent {
                 // A user has made room. The watcher does not report that for an ignored file.
@@ -48,12 +55,14 @@ impl Engine {
                 // Disk and log do not have it any more. Only rows below it are not settled yet.
                 return Ok(None);
             }
+            // A user's new file is proposed first, and the log resolves the conflict. Directories are simply merged.
             return if both_directories {
                 Ok(Some(other))
             } else {
                 Err(WaitReason::Row(other).into())
             };
         };
+        // Its change is still to be sent, or its deletion awaits the mass-deletion check or a person.
         if self.pending.is_queued(other) || self.pending.is_withheld(other) {
             return Err(WaitReason::Row(other).into());
         }
@@ -69,10 +78,13 @@ impl Engine {
             self.inbound.unplaced.insert(id);
             return Ok(None);
         }
+        // The log has deleted the file at the name. A directory may still have entries, so it is reused and not
+        // removed.
         if both_directories {
             return Ok(Some(other));
         }
         match or_waits(self.take_away(other))? {
+            // Entries that cannot leave may be what keeps a deleted directory.
             Err(why) if why.is_undecided() && self.evict_waiting_entries(other)? => {
                 self.take_away(other)?;
             }
@@ -90,7 +102,7 @@ impl Engine {
     ) -> Placing<()> {
         let Some(mut row) = self.row(local)? else { return Ok(()) };
         if row.seen.as_ref().is_some_and(Seen::lacks_names) {
-            // Its rights cannot be compared yet.
+            // The name service has not told the accounts of its owner or ACL, so its rights cannot be compared yet.
             return Err(WaitReason::Row(local).into());
         }
 
@@ -109,6 +121,7 @@ impl Engine {
             // The log has made it as a missing parent, so only this disk has a time for it.
             self.directory_proposed(local);
         }
+        // The log has the directory, so its creation need not be sent.
         self.pending.unqueue(local);
         self.set_row(local, Some(&row))?;
         self.rules_moved(&row);
@@ -119,10 +132,12 @@ impl Engine {
     /// Moves a file to quarantine until its own name is free. Cycles of renames are resolved this way.
     pub(in crate::engine) fn evict(&mut self, local: LocalId, row: Placed) -> Placing<()> {
         if self.is_suspect(&row) && self.path_of_row(local)?.is_some() {
-            // The rename would change the times by which it is judged.
+            // A power outage may have damaged the file, and the rename would change the times by which that is judged.
+            // So it waits until the watcher has read it, which is possible only in the folder.
             self.decided(local, &row)?;
         }
         let dir = self.dir_step(row.parent)?;
+        // SQLite finds journals by path, so an open database must not lose its path to another file.
         self.await_databases_below(local, &row)?;
         let _database = self.hold_for_eviction(local, &row)?;
         let parent = row.parent;
@@ -139,6 +154,7 @@ impl Engine {
         if let Moved::Unknown(error) = took {
             return Err(WaitReason::Blocked(error).into());
         }
+        // A user had put another file at the name. It is back there, or goes beside it if the name is taken again.
         if took != Moved::Expected {
             if took == Moved::Other {
                 self.give_back_stranger(&row.name, parent, &dir, &old)?;
@@ -146,6 +162,7 @@ impl Engine {
             self.ask_examine(parent, &old)?;
             return Err(WaitReason::Look(parent, old).into());
         }
+        // An edit that is under way must not be hidden by the rename, as in a backup.
         if let Ok(quarantine) = self.dir(LocalId::QUARANTINE) {
             self.rename_followed(&before, &quarantine, &row.name)?;
         }
@@ -167,13 +184,15 @@ impl Engine {
                 why.is_undecided()
                     || matches!(why, WaitReason::DirectoryFirst | WaitReason::Blocked(_))
             });
-            if has_failed
-                && row.seen.is_some()
-                && !self.pending.is_ahead(id)
-                && self.is_logged(&row)?
-                && !self.row(row.parent)?.map_or(Ok(true), |above| self.is_logged(&above))?
-                && !self.is_ignored_row(id, &row)?
-            {
+            // Without a file there is nothing to move, and a local change goes to the log from where it was made.
+            if !has_failed || row.seen.is_none() || self.pending.is_ahead(id) {
+                continue;
+            }
+            // A deleted entry is removed instead, and one in a directory that lives on leaves with that directory.
+            let outlives_parent = self.is_logged(&row)?
+                && !self.row(row.parent)?.map_or(Ok(true), |above| self.is_logged(&above))?;
+            // Ignored files stay in their place.
+            if outlives_parent && !self.is_ignored_row(id, &row)? {
                 self.evict(id, row)?;
                 has_evicted = true;
             }
@@ -184,12 +203,15 @@ impl Engine {
     /// Moves a file to its path in the log.
     pub(in crate::engine) fn relocate(&mut self, local: LocalId, record: &Record) -> Placing<()> {
         let Some(mut row) = self.row(local)? else { return Ok(()) };
+        // SQLite finds journals by path, so an open database must not lose its path to another file.
         self.await_databases_below(local, &row)?;
         let parent = self.directory(record.parent)?;
         let to = self.dir_step(parent)?;
+        // If a program here has made a directory at the new name, the two are exchanged and merged.
         row = self.swap_in(local, parent, record)?.unwrap_or(row);
         if (parent, &record.name) != (row.parent, &row.name) {
             if record.body == Body::Directory && self.rows().is_within(parent, local)? {
+                // A directory cannot move below itself: the new parent has to be moved out of it first.
                 return Err(WaitReason::DirectoryFirst.into());
             }
             if self.is_below_name(parent, &record.name, &row)? {
@@ -199,9 +221,11 @@ impl Engine {
             if let Some(other) = self.free_name(parent, &record.name, None)? {
                 return Err(WaitReason::Row(other).into());
             }
+            // The row has changed if the file was evicted.
             let Some(current) = self.row(local)? else { return Ok(()) };
             row = current;
             if record.body == Body::Directory {
+                // A deleted directory that is kept for its ignored files may still have the name.
                 self.move_kept_aside(parent, &record.name)?;
             }
             if self.is_no_directory(row.parent)? {
@@ -210,6 +234,7 @@ impl Engine {
                 return Err(WaitReason::Row(local).into());
             }
             let from = self.dir_step(row.parent)?;
+            // An SQLite database waits for its connections, and its side files move with it.
             let database = self.hold_for_move(local, &row, &to, record)?;
             let mut moved = Placed { parent, name: record.name.clone(), ..row.clone() };
             moved.base = row.base.clone().map(|base| with_place(base, record));
@@ -229,6 +254,8 @@ impl Engine {
             if let Moved::Unknown(error) = took {
                 return Err(WaitReason::Blocked(error).into());
             }
+            // A user had put another file at the old name, and the rename took that one. The watcher has to sort it
+            // out.
             if took != Moved::Expected {
                 if row.parent == LocalId::QUARANTINE {
                     // It is another file, of a user. The watcher does not report files in quarantine.
@@ -244,6 +271,7 @@ impl Engine {
             if let Some(database) = database {
                 database.moved(&from, (&to, &record.name));
             }
+            // An edit that is under way must not be hidden by the rename, as in a backup.
             self.rename_followed(&row, &to, &record.name)?;
             self.pending.release(local);
             row = moved;
@@ -267,14 +295,16 @@ impl Engine {
             && (seen.stat.kind != Kind::Directory || seen.stat.same_inode(&stat))
         {
             // If another inode or another content was moved along, that is an edit, and is read like any other.
-            let same = seen.stat.same_content_hint(&stat);
-            let body = seen.body.clone().filter(|_| same);
-            *seen = self.seen_again((parent, &row.name), stat, body, seen)?;
+            let is_same = seen.stat.same_content_hint(&stat);
+            let body = if is_same { seen.body.clone() } else { None };
+            *seen = self.seen_again(parent, &row.name, stat, body, seen)?;
         }
         self.lifecycle.unsynced.insert(local);
         self.set_row(local, Some(&row))?;
+        // Other ignore rules may apply at the new path, also to the rows below.
         self.rules_moved(&row);
         self.review_moved(local, &row)?;
+        // It may hold an edit, so the caller must not go on to replace it before it is read.
         if row.seen.as_ref().is_some_and(|seen| seen.body.is_none()) {
             self.settle(local)?;
             return Err(WaitReason::Row(local).into());

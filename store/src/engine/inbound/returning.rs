@@ -1,4 +1,9 @@
 //! Moves files from quarantine back into the folder, as new ones, below the directories of their [home](super::home).
+//!
+//! Quarantine is a directory beside the folder, for files that were replaced, deleted or moved out of the way. Some
+//! hold a user's work that cannot be proposed from there: a large edit, an edit whose directory is deleted, a file
+//! without a base. They usually return under the name of a conflict copy, and never overwrite anything. Deleted
+//! directories above them are made again with their former rights, so that a private file stays private.
 
 use std::sync::Arc;
 
@@ -36,7 +41,7 @@ struct Station {
     path: RelPath,
 }
 
-/// Directories that deny their owner something, and get their properties once they are filled.
+/// Directories that deny their owner something, such as writing. They get their real mode once the file is in them.
 type Unfinished = Vec<(Arc<Dir>, Properties)>;
 
 impl Engine {
@@ -81,11 +86,18 @@ impl Engine {
         to: &Station,
         name: &Name,
     ) -> Result<(), Fatal> {
+        // Such a name marks an old version, to which a program has written through a bind mount of the file.
         let is_from_history = content_before_save(&former_name(&row.name)).is_some();
-        let file = row.base.as_ref().map(|base| base.id);
-        let file = file.or_else(|| former_file(&row.name).filter(|_| is_from_history));
+        // The file of the log that this one is an edit of, if that is known.
+        let file = match &row.base {
+            Some(base) => Some(base.id),
+            None if is_from_history => former_file(&row.name),
+            None => None,
+        };
         // An edit wins over the deletion of its directory, and nothing is left there for it to conflict with.
         let keeps_name = file.is_some() && self.home_in_log(&row)?.directory().is_none();
+        // This is remembered so that the log lists the new file as a conflict of the old one, which it can from this
+        // level on. It is saved before the move, in case of a kill.
         if let Some((file, seen)) = file.zip(row.seen.as_ref())
             && seen.stat.kind == Kind::File
             && self.index.level() >= Level::RULES
@@ -99,17 +111,21 @@ impl Engine {
             Ok(name) => name,
             Err(errno) => return self.keep(id, Quarantined::returning(errno)),
         };
+        // A mount follows the file into the folder, so its program goes on saving to the copy. The status has to say
+        // so.
         if let Some(seen) = &row.seen
-            && (is_from_history || row.is_displaced() && self.mounts.shows_file(&seen.stat))
+            && (is_from_history || (row.is_displaced() && self.mounts.shows_file(&seen.stat)))
         {
             self.mounts.saves.add(&seen.stat, file);
         }
         self.pending.release(id);
+        // Without a base it is proposed as a new file.
         row.base = None;
         let is_special = row.seen.as_ref().is_some_and(|seen| seen.stat.kind == Kind::Special);
         match to.row {
             Some(parent) if !is_special => self.handed_over(Some((id, row)), parent, &name),
-            // It is not replicated.
+            // It is in an ignored directory, or is a pipe, socket or device. Those are not replicated, and have no
+            // rows.
             parent => {
                 self.children_vanish(id)?;
                 self.set_row(id, None)?;
@@ -120,6 +136,8 @@ impl Engine {
 
     /// Opens the directory of a home, after making those that are missing.
     fn open_home(&mut self, home: &Home<LocalId>, unfinished: &mut Unfinished) -> Placing<Station> {
+        // A file can move into a directory that is itself in quarantine. But a new directory is taken in by its path in
+        // the folder, so making one waits until the top is back there.
         let path = if home.missing.is_empty() {
             self.home_path(home.top)?
         } else {
@@ -142,12 +160,12 @@ impl Engine {
     ) -> Placing<Station> {
         let properties = self.properties(&missing.attributes).map_err(WaitReason::from)?;
         let mut former = missing.attributes.clone();
-        former.owner = former.owner.filter(|_| self.disk.owners.rule == OwnerRule::Keep);
-        for name in [missing.name.clone()].into_iter().chain(self.copy_names(
-            &above.path,
-            &missing.name,
-            true,
-        )) {
+        if self.disk.owners.rule != OwnerRule::Keep {
+            // This host does not apply the log's owners, so they have no part in the comparison below.
+            former.owner = None;
+        }
+        let copy_names = self.copy_names(&above.path, &missing.name, true);
+        for name in std::iter::once(missing.name.clone()).chain(copy_names) {
             match above.dir.mkdir(&name, OWNER_RIGHTS).map(Arc::new) {
                 Ok(dir) => {
                     let mode = properties.mode | OWNER_RIGHTS;
@@ -156,7 +174,9 @@ impl Engine {
                             dir.set_own_properties(Properties { mode, ..properties.clone() })
                         })
                         .map_err(WaitReason::Blocked)?;
-                    unfinished.extend((mode != properties.mode).then(|| (dir.clone(), properties)));
+                    if mode != properties.mode {
+                        unfinished.push((dir.clone(), properties));
+                    }
                     return self.take_in(above, &name, dir);
                 }
                 Err(FolderError::Exists(_)) => {}
@@ -166,31 +186,35 @@ impl Engine {
             let mode = dir.stat_self().map_err(WaitReason::Blocked)?.mode;
             let there = self.take_in(above, &name, Arc::new(dir))?;
             let seen = there.row.map_or(Ok(None), |id| self.row(id))?.and_then(|row| row.seen);
-            if seen.map_or(mode == properties.mode, |seen| {
-                seen.attributes().shows_no_more_than(&former)
-            }) {
+            let is_as_private = match seen {
+                Some(seen) => seen.attributes().shows_no_more_than(&former),
+                // An ignored directory has no row, so only its mode is known.
+                None => mode == properties.mode,
+            };
+            if is_as_private {
                 return Ok(there);
             }
         }
         Err(WaitReason::Blocked(FolderError::Exists(above.path.join(&missing.name))).into())
     }
 
-    /// Gives a directory its row, without waiting for the watcher.
+    /// Gives a directory its row, by reporting it as the watcher would. The row of the returning file needs a parent at
+    /// once. An ignored directory gets none.
     fn take_in(&mut self, above: &Station, name: &Name, dir: Arc<Dir>) -> Placing<Station> {
         let path = above.path.join(name);
         let is_ignored = self.ignored_here(&path, true)?.is_some();
-        let Some(parent) = above.row.filter(|_| !is_ignored) else {
+        let (Some(parent), false) = (above.row, is_ignored) else {
             return Ok(Station { row: None, dir, path });
         };
         let stat = dir.stat_self().map_err(WaitReason::Blocked)?;
         let above_ino = above.dir.stat_self().map_err(WaitReason::Blocked)?.ino;
         let look = Observation::from_walk((&above.path, above_ino), name, stat);
         self.observe(Observation { seen: observation::Seen::Directory(stat), ..look })?;
-        let is_it =
+        let is_this_directory =
             |row: &Placed| row.seen.as_ref().is_some_and(|seen| seen.stat.same_inode(&stat));
         let (id, _) = self
             .row_at(parent, name)?
-            .filter(|(_, row)| is_it(row))
+            .filter(|(_, row)| is_this_directory(row))
             .ok_or(WaitReason::Look(parent, name.clone()))?;
         Ok(Station { row: Some(id), dir, path })
     }
@@ -249,6 +273,7 @@ impl Engine {
     }
 }
 
+/// Renames a file to the first of `names` that is free in `to`, and returns that name. Nothing is overwritten.
 fn move_to_first_free(
     from: &Dir,
     name: &Name,

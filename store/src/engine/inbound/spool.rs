@@ -1,7 +1,9 @@
-//! Scratch files for small contents that wait until a start has read the log, or that came in a large cut.
+//! Scratch files for small contents that do not fit into memory until their files are placed. That happens while a
+//! start reads the log, and with a large cut of a service.
 //!
-//! A file of its own for each content would cost as much as placing it. The spool's
-//! segments have no names and are never synced: the log keeps its entries until the spool is empty.
+//! A file of its own for each content would cost as much as placing it. So contents are appended to a few *segments*.
+//! These have no names, so a kill leaves nothing behind. They are never synced: the log keeps its entries until the
+//! spool is empty.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -15,9 +17,10 @@ use twox_hash::XxHash3_64;
 
 /// The name of a segment in the state directory, for the moment in which it has one.
 const SEGMENT: &str = "spool.tmp";
-/// A segment's space is given back with its last content, so the disk needs room for only one more than the files.
+/// The size from which on a new segment is begun. A segment's space is given back with its last content, so the disk
+/// needs room for the placed files and about one segment, and not for everything twice.
 const SEGMENT_BYTES: u64 = if cfg!(test) { 8 } else { 16 * 1024 * 1024 };
-/// Each segment takes a descriptor.
+/// The most segments, since each takes a descriptor. Beyond that, the caller keeps the contents elsewhere.
 const SEGMENTS_MAX: usize = 256;
 
 /// Where a content lies.
@@ -35,16 +38,18 @@ struct Extent {
 #[derive(Debug, Default)]
 pub(super) struct Spool {
     extents: BTreeMap<FileId, Extent>,
-    /// The segment that is appended to, and its length.
+    /// The segment that is appended to, and its length. Only extents keep a segment alive, so this one is freed too.
     last: (Weak<File>, u64),
+    /// Segments made since the spool was last empty: an upper bound for those that are open.
     segment_count: usize,
 }
 
 impl Spool {
-    /// Appends the content of a file. `dir` is asked for where a new segment is made.
+    /// Appends the content of a file. `dir` is called for the directory in which to make a segment, if one is needed.
     pub(super) fn insert(
         &mut self,
-        (id, content): (FileId, ContentId),
+        id: FileId,
+        content: ContentId,
         data: &[u8],
         dir: impl FnOnce() -> Result<Dir, FolderError>,
     ) -> io::Result<()> {
@@ -89,6 +94,7 @@ impl Spool {
     }
 }
 
+/// Makes a file that has no name, and so vanishes when it is closed.
 fn unnamed(dir: &Dir) -> Result<File, FolderError> {
     let name = Name::made(SEGMENT.to_owned());
     let file = dir.create_anew(&name)?;
@@ -112,7 +118,7 @@ mod tests {
             .map(|(ordinal, text)| (FileId { ordinal, ..FileId::ROOT }, ContentId::of(text), text));
         for (id, content, text) in texts {
             let dir = || Folder::open(home.path())?.dir(&RelPath::root());
-            spool.insert((id, content), text, dir).unwrap();
+            spool.insert(id, content, text, dir).unwrap();
         }
         assert_eq!(std::fs::read_dir(home.path()).unwrap().count(), 0);
         let [(first, its_content, _), (other, content, text), (third, ..)] = texts;

@@ -1,4 +1,12 @@
-//! Makes new versions in staging, beside the folder, and keeps small contents until then.
+//! Makes new versions in staging, a directory beside the folder, and keeps small contents until then.
+//!
+//! A small content comes inside its log entry, and the log may be its only other copy. Until its file is placed, it
+//! waits in one of three places. *Memory* is the cheapest, but bounded. The *spool* is a few unsynced scratch files,
+//! for very many contents at once. A content that is *stashed* has a file of its own in staging, and only that lets a
+//! checkpoint drop the entry from the log.
+//!
+//! A large content is fetched by the content worker, which leaves it in staging under its *whole name*, made of its
+//! hash.
 
 use pickbox_fs::{Dir, FolderError, NewFile, Properties};
 use pickbox_raft_core::ids::NodeId;
@@ -33,6 +41,8 @@ impl Engine {
     ) -> Result<(), Fatal> {
         let Body::File { content, .. } = &record.body else { return Ok(()) };
         let in_doubt = self.is_in_doubt();
+        // The disk has these bytes already, as after an edit of this host. After an outage, the row does not prove
+        // that.
         if !in_doubt
             && let Some(local) = self.row_of(id)?
             && self.row(local)?.and_then(|row| row.content()) == Some(*content)
@@ -41,18 +51,23 @@ impl Engine {
         }
         self.inbound.incoming.remove(id);
         let has_room = self.inbound.incoming.has_room_for(data);
+        // A start places nothing until it has read the log, so very many contents may pile up.
         if !has_room && !self.is_live() && self.spool_incoming(id, *content, data) {
             return Ok(());
         }
+        // If the disk refuses the content, it stays in memory beyond the bound: it must not be lost.
         if has_room || self.stash(*content, data).is_err() {
             self.inbound.incoming.insert(id, *content, data.to_vec());
         } else if in_doubt {
+            // If the file proves sound, the stashed copy is removed again.
             self.inbound.incoming.insert_in_doubt(*content);
         }
         Ok(())
     }
 
-    /// The same for one of very many contents, in the spool. Returns whether that has taken it.
+    /// Keeps one of very many small contents in the spool until its file is placed. Returns whether the spool has taken
+    /// it. During the start after a power outage it takes none: the entries may be the only copies of files that the
+    /// disk has lost, and what exceeds the memory is stashed instead.
     pub(super) fn spool_incoming(&mut self, id: FileId, content: ContentId, data: &[u8]) -> bool {
         self.inbound.incoming.remove(id);
         !self.is_in_doubt()
@@ -60,7 +75,7 @@ impl Engine {
                 .inbound
                 .incoming
                 .spool
-                .insert((id, content), data, || self.disk.state.dir())
+                .insert(id, content, data, || self.disk.state.dir())
                 .is_ok()
     }
 
@@ -79,19 +94,22 @@ impl Engine {
     /// files are not about to be placed go there now, some at a time.
     pub(in crate::engine) fn drains_spool(&mut self) -> bool {
         let next: Vec<_> = self.inbound.incoming.spool.iter().take(UNSPOOLED_MAX).collect();
+        // Placing is about to use these contents, which is cheaper than stashing them first.
         if self.may(Activity::Place)
             && next.iter().any(|(id, _)| self.inbound.unplaced.has_turn(*id))
         {
             return true;
         }
         // If the disk refuses, the checkpoint reports it.
-        !next.is_empty() && next.into_iter().all(|(id, it)| self.stash_incoming(id, it).is_ok())
+        !next.is_empty()
+            && next.into_iter().all(|(id, content)| self.stash_incoming(id, content).is_ok())
     }
 
     pub(in crate::engine) fn has_spool(&self) -> bool {
         self.inbound.incoming.spool.iter().next().is_some()
     }
 
+    /// Moves a content from memory or the spool to staging. After an error it stays where it was.
     fn stash_incoming(&mut self, id: FileId, content: ContentId) -> Result<(), FolderError> {
         // If the spool is damaged, the log is needed until the content has come from another node.
         let damaged = || FolderError::Other { path: RelPath::root(), errno: Errno::IO };
@@ -99,13 +117,14 @@ impl Engine {
         self.stash(content, &data)?;
         self.inbound.incoming.remove(id);
         if u64::try_from(data.len()).is_ok_and(|len| len <= INLINE_BYTES_MAX) {
-            // The file may turn out not to need it.
+            // The file may turn out not to need it, and then it has to be cleared from staging.
             self.contents.staging_gc.stashed(content);
         }
         Ok(())
     }
 
-    /// Whether the small contents in memory are within their bound, once the disk took what is beyond it.
+    /// Stashes the small contents that exceed the bound of memory. Returns false if the disk refuses them: the engine
+    /// then takes no more entries.
     pub(in crate::engine) fn fits_incoming(&mut self) -> bool {
         while !self.inbound.incoming.has_room_for(&[]) {
             let Some((id, content)) = self.inbound.incoming.first() else { break };
@@ -122,7 +141,8 @@ impl Engine {
         self.lifecycle.outage.is_some() && !self.is_live()
     }
 
-    /// The disk has the agreed version of a file: the content that was kept for it is dropped.
+    /// Drops the content that was kept for a file, because the disk has its agreed version. After a power outage it
+    /// stays until the rows can be trusted.
     pub(in crate::engine) fn drop_kept_content(&mut self, id: FileId, body: Option<&Body>) {
         self.lifecycle.suspects.remove(&id);
         if self.is_in_doubt() {
@@ -150,6 +170,8 @@ impl Engine {
             return Err(FolderError::NoSpace(self.disk.staging.path().clone()));
         }
         match self.disk.staging.write_new(&name, new) {
+            // The name is the hash, so a file that is there has the same bytes. It has no row, so the next checkpoint
+            // has to sync everything before it drops the log.
             Ok(_) | Err(FolderError::Exists(_)) => {
                 self.lifecycle.unsynced.insert_all();
                 Ok(())
@@ -163,8 +185,8 @@ impl Engine {
         }
     }
 
-    /// As [`Self::stage_any`], for a free name in the folder. No file of a user comes out in exchange, so a content
-    /// from memory needs no name by which a start could tell the two apart. This saves a rename.
+    /// Makes a record's file in staging, for a name in the folder that is free. No file of a user comes out in
+    /// exchange, so a content from memory needs no name by which a start could tell the two apart. This saves a rename.
     pub(super) fn stage_new(&mut self, id: FileId, record: &Record) -> Result<Staged, WaitReason> {
         let Body::File { content, .. } = record.body else { return self.stage_any(id, record) };
         let properties = self.properties_of(id, record)?;
@@ -207,8 +229,8 @@ impl Engine {
         .map_err(WaitReason::Blocked)
     }
 
-    /// Finishes a file that was moved from staging into the folder: a directory gets the rest of its mode. Returns its
-    /// state.
+    /// Finishes a file that was moved from staging into the folder, and returns its metadata. A read-only directory
+    /// gets its real mode only now, since it had to be writable for the rename.
     pub(in crate::engine) fn exposed_now(
         &mut self,
         staged: &Staged,
@@ -225,7 +247,7 @@ impl Engine {
             return staged.stat;
         }
         let owner = Some(staged.stat.ids());
-        // They were known when the directory was staged, in this pass.
+        // The accounts were known when the directory was staged, in this pass, so this does not fail.
         let Ok(properties) = self.properties_of(id, record) else { return staged.stat };
         match directory.set_own_properties(Properties { owner, ..properties }) {
             Ok(stat) => stat,
@@ -239,6 +261,7 @@ impl Engine {
     /// The user attributes that a file in staging has, of those with which it was made.
     pub(in crate::engine) fn staged_xattrs(&mut self, staged: &Staged, wanted: &Xattrs) -> Xattrs {
         if wanted.is_empty() && !staged.has_users_attributes {
+            // Most files have none, which saves the system call.
             return Xattrs::default();
         }
         match self.disk.staging.user_attributes(&staged.name, &staged.stat) {
@@ -257,7 +280,9 @@ impl Engine {
         id: FileId,
         record: &Record,
     ) -> Result<Staged, WaitReason> {
-        // The name in staging may be the one of a stranded edit, which must not be taken for an earlier attempt.
+        // A stranded file came out of the folder and is still in staging, because the disk refused its move to
+        // quarantine. It may be an edit, and may have the very name that is about to be cleared as left by an earlier
+        // attempt.
         if self
             .inbound
             .stranded
@@ -281,6 +306,7 @@ impl Engine {
     ) -> Result<Staged, WaitReason> {
         let name = staged_file_name(id, record, Some(ContentId::of(target)));
         let made = match self.disk.staging.symlink(&name, target) {
+            // An earlier attempt left it.
             Err(FolderError::Exists(_)) => self
                 .disk
                 .staging
@@ -294,6 +320,8 @@ impl Engine {
             .map_err(WaitReason::Blocked)
     }
 
+    /// Makes a regular file in staging, from the nearest source of its bytes. If there is none, it starts a fetch and
+    /// waits.
     fn stage_file(
         &mut self,
         id: FileId,
@@ -311,9 +339,11 @@ impl Engine {
             return self.write_staged(name, NewFile { bytes: &[], properties, xattrs });
         }
         let whole = whole_name(content);
+        // A version that is named by a tree is a service's file, and is built from patches under its whole name.
         if content.is_tree() && !self.look_in_staging(content).surely_exists() {
             self.stage_patched(id, record, content, size)?;
         }
+        // The size is checked because a power outage may have left a staged file empty.
         if self.look_in_staging(content).is_surely(|stat| stat.size == size) {
             let synced = self.sync_old_version(&whole, record, size).map_err(WaitReason::Blocked);
             match synced.and_then(|()| self.take_staged(&whole, name, properties, xattrs, content))
@@ -324,15 +354,17 @@ impl Engine {
                 other => return other,
             }
         }
+        // A small content that comes as bytes saves several renames, but needs room in memory.
         let has_room = self.inbound.incoming.has_room_for_any();
         let form = if has_room { FetchForm::StagedOrBytes } else { FetchForm::Staged };
         self.fetch_as(content, size, vec![record.author], form);
         Err(WaitReason::Content(content))
     }
 
-    /// Syncs a received content if its version is older than the last checkpoint. Its file was allocated beforehand, so
-    /// a power outage would leave zeros of the right size, which would then pass for an edit. A small file is left empty,
-    /// and `outage_recovery` recognises that at any age.
+    /// Syncs a received content if its version is older than the last checkpoint, as in a repair. The check after a
+    /// power outage covers only newer versions. A large file was allocated beforehand, so an outage would leave zeros
+    /// of the right size, which would then pass for an edit. A small file is left empty, and `outage_recovery`
+    /// recognises that at any age.
     fn sync_old_version(
         &self,
         whole: &Name,
@@ -370,7 +402,7 @@ impl Engine {
         xattrs: &Xattrs,
         content: ContentId,
     ) -> Result<Staged, WaitReason> {
-        let made = take_whole(&self.disk.staging, whole, &name, (properties, xattrs));
+        let made = take_whole(&self.disk.staging, whole, &name, properties, xattrs);
         made.map(|stat| Staged { taken: Some(content), ..Staged::new(name, stat) })
             .map_err(WaitReason::Blocked)
     }
@@ -390,6 +422,7 @@ impl Engine {
         self.fetch_as(content, size, from, FetchForm::Staged);
     }
 
+    /// Requests a content in this form, unless it is being fetched already.
     pub(super) fn fetch_as(
         &mut self,
         content: ContentId,
@@ -424,7 +457,8 @@ impl Engine {
         let new = NewFile { bytes: data, properties, xattrs };
         match self.disk.staging.write_new(&name, new) {
             Ok(_) | Err(FolderError::Exists(_)) => {
-                // The next start tries again, but on a full disk it is left to the histories of the other nodes.
+                // If the history refuses, the file stays in staging and the next start tries again. On a full disk the
+                // space matters more, and the other nodes have the version in their histories.
                 if !self.keep_in_history(&name, content) && self.waits_for_space() {
                     let _ = self.disk.staging.unlink(&name);
                 }
@@ -442,7 +476,8 @@ fn take_whole(
     staging: &Dir,
     whole: &Name,
     name: &Name,
-    (properties, xattrs): (Properties, &Xattrs),
+    properties: Properties,
+    xattrs: &Xattrs,
 ) -> Result<Stat, FolderError> {
     staging.rename_no_replace(whole, staging, name).or_else(|error| match error {
         FolderError::Exists(_) => {
@@ -453,7 +488,8 @@ fn take_whole(
     // Opened by its new name, which only this thread uses. The content worker may put an equal file at the old name at
     // any moment, and that one would get the mode and the time.
     let file = staging.open_read(name)?;
-    // An attempt to place it may have failed, or was killed. That can have been for another version or another file.
+    // An earlier attempt to place these bytes may have failed, or was killed. It may have left the owner and attributes
+    // of another version or another file, which must not stay.
     staging.reset_file(name, &file)?;
     staging.finish_file(name, &file, properties, xattrs)
 }
@@ -494,7 +530,7 @@ mod tests {
         let staging = fs.folder("staging").unwrap();
         let [whole, name] = ["c.whole", "placed"].map(|name| Name::new(name).unwrap());
         let wanted = Properties { mode: 0o640, ..Properties::OURS };
-        take_whole(staging.root(), &whole, &name, (wanted, Xattrs::NONE)).unwrap();
+        take_whole(staging.root(), &whole, &name, wanted, Xattrs::NONE).unwrap();
         assert_eq!(fs.stat("staging/placed").unwrap().mode, 0o640);
     }
 
@@ -522,8 +558,8 @@ mod tests {
         fs.set_mode("staging/c.whole", 0o444).unwrap();
         let staging = fs.folder("staging").unwrap();
         let [whole, name] = ["c.whole", "placed"].map(|name| Name::new(name).unwrap());
-        let wanted = (Properties::OURS, Xattrs::NONE);
-        let stat = take_whole(staging.root(), &whole, &name, wanted).unwrap();
+        let stat =
+            take_whole(staging.root(), &whole, &name, Properties::OURS, Xattrs::NONE).unwrap();
         assert_eq!(stat.ids(), new.ids());
         assert!(staging.root().user_attributes(&name, &stat).unwrap().0.kept.xattrs.is_empty());
     }

@@ -1,4 +1,8 @@
 //! Files in staging, the directory beside the folder where new versions are made, and their names there.
+//!
+//! An exchange leaves the old file of the folder under the staged name. So after a kill, a file in staging may be an
+//! unplaced version, an old one, or a user's edit. The names carry the file's id and the start of the expected hash, by
+//! which the next start tells these apart.
 
 use pickbox_fs::Dir;
 use pickbox_raft_core::ids::Index;
@@ -14,13 +18,16 @@ use crate::placed::Placed;
 pub(in crate::engine) struct Staged {
     pub(super) name: Name,
     pub(super) stat: Stat,
-    /// The content, if the content worker fetched it.
+    /// The content, if the file was taken from the content worker. If placing fails, it is given back instead of
+    /// removed, so that it is not fetched again.
     pub(super) taken: Option<ContentId>,
-    /// The handle of a directory.
+    /// The handle of a directory, by which it gets its final mode after the rename.
     pub(super) directory: Option<Dir>,
-    /// Whether it has user attributes or access lists that the log did not give it.
+    /// Whether it has user attributes or access lists that the log did not give it, so that they have to be read for
+    /// its row.
     pub(super) has_users_attributes: bool,
-    /// Whether it has inherited an owner that a user has set, and that the watcher has not reported yet.
+    /// Whether it has inherited an owner that a user has set, and that the watcher has not reported yet. Its row has to
+    /// show that owner, so that the change is sent.
     pub(super) has_users_owner: bool,
 }
 

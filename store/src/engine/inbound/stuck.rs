@@ -1,5 +1,9 @@
 //! Files that could not be placed, by what they wait for. When a content comes, only the files that wait for it are
 //! tried, so a hundred thousand waiting files cost no more than one.
+//!
+//! Waiting files also keep their order, because some must not overtake others: a ref of git must not appear before the
+//! large pack that it needs. A file's *place* is its number in that order. Retries are bounded, so each group has a
+//! cursor that gives all its files their turn.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -14,27 +18,30 @@ use crate::engine::inbound::wait_reason::WaitReason;
 /// Files that could not be placed, each with the reason.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Stuck {
+    /// The reason of each file. The other collections are indexes of this one.
     whys: BTreeMap<FileId, WaitReason>,
-    /// Files that wait for a content that is being fetched.
+    /// Files that wait for a content that is being fetched. They are tried when it comes.
     of_content: BTreeMap<ContentId, BTreeSet<FileId>>,
     /// All others that are tried again from time to time.
     others: BTreeSet<FileId>,
-    /// Those of `others` that the file system refuses.
+    /// Those of `others` that the file system refuses. They may need a person, so reports list them first.
     blocked: BTreeSet<FileId>,
     /// Those of `others` that wait for the name service.
     of_accounts: BTreeSet<FileId>,
     /// Files that wait for an earlier large file, in the order in which they came.
     later: BTreeMap<u64, FileId>,
-    /// That order, for all files. One keeps its place when its reason changes.
+    /// The place of each file. A file keeps it when its reason changes, or later files would overtake it.
     places: HashMap<FileId, u64>,
-    /// Files that have changed since they were last tried. They get their places at the next try.
+    /// Files that the log has changed since they were last tried. They get their places at the next try.
     renewed: BTreeSet<FileId>,
     /// The files that later changes of their git repository wait for, by repository and place.
     in_repositories: BTreeMap<(FileId, u64), FileId>,
-    /// The key of each of them there.
+    /// The key of each file in `in_repositories`.
     repository_places: HashMap<FileId, (FileId, u64)>,
-    /// Files that wait for a large file because they lead to it, in the same order.
+    /// Files that wait for a large file because they lead to it, as a symlink does, by place. Each may wait for a
+    /// different large file, so all are tried in turn, whereas `later` is tried from its front.
     together: BTreeMap<u64, FileId>,
+    /// The place for the next file.
     next: u64,
     /// The last one of `others` that was tried again.
     tried: Option<FileId>,
@@ -45,7 +52,8 @@ pub(in crate::engine) struct Stuck {
 }
 
 impl Stuck {
-    /// Notes why a file waits. Returns the content for which no file waits any more, if there is one.
+    /// Notes why a file waits. Returns the content for which no file waits any more, if there is one, so that the
+    /// caller can end its fetch.
     pub(in crate::engine) fn insert(&mut self, id: FileId, why: WaitReason) -> Option<ContentId> {
         let place = self.place_of(id);
         let left = self.remove(id);
@@ -85,6 +93,7 @@ impl Stuck {
             }
         }
         self.whys.insert(id, why);
+        // The new reason may be the same content again.
         left.filter(|content| !self.wants(*content))
     }
 
@@ -96,6 +105,7 @@ impl Stuck {
         }
     }
 
+    /// The place of a file. One that is new here, or has changed since its last try, comes after all others.
     fn place_of(&self, id: FileId) -> u64 {
         match self.places.get(&id) {
             Some(place) if !self.renewed.contains(&id) => *place,
@@ -116,8 +126,9 @@ impl Stuck {
         }
     }
 
-    /// Moves a file that changed while it waited for a large one to the end, after earlier changes. That includes those
-    /// which are applied and not tried yet, so it moves once more when it is tried.
+    /// Moves a waiting file to the end, because the log has changed it: its new version must not overtake earlier
+    /// changes. That includes those which are applied and not tried yet, so it moves once more when it is tried. Until
+    /// then it holds up no repository.
     pub(in crate::engine) fn renew(&mut self, id: FileId) {
         self.release_repository(id);
         if let Some(place) = self.places.get_mut(&id) {
@@ -132,7 +143,8 @@ impl Stuck {
         }
     }
 
-    /// Removes a file. Returns the content for which no file waits any more, if there is one.
+    /// Removes a file. Returns the content for which no file waits any more, if there is one, so that the caller can
+    /// end its fetch.
     pub(in crate::engine) fn remove(&mut self, id: FileId) -> Option<ContentId> {
         let why = self.whys.remove(&id)?;
         self.others.remove(&id);

@@ -1,7 +1,12 @@
 //! Puts a directory that another node swapped in at its name, when a program on this host has created one there.
 //!
-//! The log's side is in `agreed/swaps.rs`. Here the two directories are exchanged in one step, because a program that
-//! runs `mkdir -p` in a loop would fill the name again after a removal. Then the entries of the local one move over.
+//! A deployment *swaps* directories by `mv site old; mv new site`. In between, a program on another host may run `mkdir
+//! -p site/cache`. The renamed directory, the *successor*, keeps the name. The local one is merged into it, or becomes
+//! a conflict copy if a merge would lose a file or show one to more users. The cluster does this from `Level::RULES`
+//! on, and the log's side is in `agreed/swaps.rs`.
+//!
+//! Here the two directories are exchanged in one step, because a program that runs `mkdir -p` in a loop would fill the
+//! name again after a removal. Then the entries of the local one move over.
 
 use std::sync::Arc;
 
@@ -32,18 +37,21 @@ type OpenPair = (Arc<Dir>, Arc<Dir>);
 /// Whether the entries of one directory can move into another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fit {
+    /// All of them can, and nothing is lost or exposed.
     Now,
     /// Other changes of them have to be reported, committed or placed first.
     Later,
-    /// A name is in both, or more users could read them.
+    /// A name is in both, more users could read them, or there are too many. The local directory becomes a conflict
+    /// copy.
     Never,
 }
 
 /// How a new directory of this disk goes into the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::engine) enum NewDirectory {
+    /// Like any new directory, since no other one is on its way to the name.
     Created,
-    /// As a conflict copy.
+    /// As a conflict copy, which frees the name for the successor.
     Apart,
     /// Not at all: it is about to be merged into the directory that gets its name.
     Merged(FileId),
@@ -64,7 +72,7 @@ fn names_of(dir: &Dir, limit: usize) -> Option<Vec<Name>> {
 impl Engine {
     /// Notes that a user renamed the directory of this row.
     pub(in crate::engine) fn vacate_name(&mut self, row: &Placed) {
-        // A walk may have missed it at its former name first.
+        // The base counts too: a walk may have missed the directory at its former name, and so cleared `seen`.
         let was_directory = row.base.as_ref().is_some_and(|base| base.view.body == Body::Directory);
         if (was_directory || directory_of(row).is_some()) && self.index.level() >= Level::RULES {
             self.inbound.swaps.vacate(row.parent, row.name.clone(), self.clock.now_ms);
@@ -99,13 +107,16 @@ impl Engine {
             return Ok(None);
         };
         let place = self.place_of(&other)?;
-        let is_coming = directory_of(&other).is_some()
-            && record.body == Body::Directory
-            && place != place_in_log(&record)
-            && other.base.is_some_and(|base| base.view.place == place)
+        let is_directory = directory_of(&other).is_some() && record.body == Body::Directory;
+        // It is still where disk and log last agreed, so the log has moved it and no user here has.
+        let is_coming = place != place_in_log(&record)
+            && other.base.is_some_and(|base| base.view.place == place);
+        // A directory cannot be exchanged with one that is above or below it.
+        let is_successor = is_directory
+            && is_coming
             && !self.rows().is_within(local, id)?
             && !self.rows().is_within(id, local)?;
-        Ok(is_coming.then_some(file))
+        Ok(is_successor.then_some(file))
     }
 
     /// Decides how a row that the log does not have is proposed.
@@ -115,8 +126,10 @@ impl Engine {
         row: &Placed,
     ) -> Result<NewDirectory, Fatal> {
         let Some(successor) = self.successor_of(id, row)? else { return Ok(NewDirectory::Created) };
-        let is_clashing = self.inbound.swaps.clashing.take_if(|it| *it == id).is_some();
-        // A local change of the successor comes before its placing, and may itself need this directory.
+        // Placing has found that the two cannot be merged.
+        let is_clashing = self.inbound.swaps.clashing.take_if(|clashing| *clashing == id).is_some();
+        // A local change of the successor comes before its placing. If that change is blocked, it may need this
+        // directory in the log, and the two would wait for each other.
         let own_change = self.row_of(successor)?.and_then(|local| self.pending.reason(local));
         let may_need_it = matches!(own_change, Some(Wait::Queued(Some(_))));
         Ok(if is_clashing || may_need_it {
@@ -135,19 +148,24 @@ impl Engine {
         record: &Record,
     ) -> Placing<Option<Placed>> {
         let Some((other, there)) = self.row_at(parent, &record.name)? else { return Ok(None) };
+        // A directory that the log has is moved to its own place instead, and an ignored one is never touched.
         if self.successor_of(other, &there)?.is_none()
             || self.is_logged(&there)?
             || self.is_ignored_row(other, &there)?
         {
             return Ok(None);
         }
-        // The rule `follow` decides about the ignored files of a deleted directory, and their pins go with them.
+        // With a base, the directory at the name is one that the log has deleted. The rule `follow` decides about its
+        // ignored files. A merge would also part them from their pins, by which this host keeps them ignored after
+        // their rule has gone.
         let stays_apart = there.base.is_some()
             && (self.sightings.ignoring.has_pins() || self.holds_only_ignored(other, &there)?);
         // What a power outage has left is recognised only in its own directory.
         let is_left_by_outage =
             self.lifecycle.outage.is_some() && there.state() == RowState::Superseded;
-        match if stays_apart || is_left_by_outage { Fit::Never } else { self.fit(other, local)? } {
+        let fit =
+            if stays_apart || is_left_by_outage { Fit::Never } else { self.fit(other, local)? };
+        match fit {
             Fit::Now => {}
             Fit::Later => return Ok(None),
             Fit::Never => {
@@ -164,6 +182,7 @@ impl Engine {
         if let Some(base) = &mut moved.base {
             base.view.place = place_in_log(record);
         }
+        // After a kill, this tells the exchange from a user's rename.
         self.note_intent(local, &moved)?;
         if let Err(error) = from.exchange(&row.name, &to, &record.name) {
             return self.examine_and_wait(error, parent, &record.name).map(|()| None);
@@ -174,7 +193,8 @@ impl Engine {
                 .is_some_and(|seen| dir.look(name).is_surely(|now| now.same_inode(&seen.stat)))
         };
         if !holds(&to, &record.name, &row) || !holds(&from, &row.name, &there) {
-            // A user has renamed one of them, which the watcher will report.
+            // A user has renamed one of them, so the exchange took a wrong file and is undone. The watcher will report
+            // it.
             let _ = from.exchange(&row.name, &to, &record.name);
             return Err(WaitReason::Look(parent, record.name.clone()).into());
         }
@@ -190,6 +210,7 @@ impl Engine {
             self.tables()?.claim(other)?;
             let base = there.base.clone();
             self.set_row(other, Some(&Placed { name, base: None, ..there }))?;
+            // If the log has deleted the directory, it must not come back as an empty conflict copy.
             self.keep_deleted(other, base)?;
             self.ask_rescan(other)?;
             self.settle(other)?;
@@ -197,11 +218,14 @@ impl Engine {
         Ok(Some(moved))
     }
 
+    /// Whether the row stands for a file that the log still has.
     pub(in crate::engine) fn is_logged(&self, row: &Placed) -> Result<bool, Fatal> {
         let Some(base) = &row.base else { return Ok(false) };
         Ok(self.index.record(base.id)?.is_some())
     }
 
+    /// Checks, without changing them, whether all entries of `from` can move into `into`. Directories that are in both
+    /// are checked in turn. The limits bound the time for which this keeps the engine.
     fn fit(&mut self, from: LocalId, into: LocalId) -> Result<Fit, Fatal> {
         let mut pairs = vec![(from, into, 1)];
         let mut room = MERGED_ENTRIES_MAX;
@@ -210,14 +234,18 @@ impl Engine {
                 Ok(both) => both,
                 Err(fit) => return Ok(fit),
             };
-            let Some(names) = names_of(&source, room).filter(|_| depth <= MERGED_DEPTH_MAX) else {
+            let Some(names) = names_of(&source, room) else { return Ok(Fit::Never) };
+            if depth > MERGED_DEPTH_MAX {
                 return Ok(Fit::Never);
-            };
+            }
             room -= names.len();
             for name in names {
                 let entry = self.row_at(from, &name)?;
                 let same = self.row_at(into, &name)?;
-                // An entry with a local change moves along: that change may be waiting for this merge.
+                // An entry that the log has moved or deleted is placed first, so that it does not show up in the
+                // successor. There are two exceptions, which could wait for ever. An entry with a local change moves
+                // along, since that change may be waiting for this merge. So does a deleted directory, which its own
+                // entries may keep.
                 if let Some((id, row @ Placed { base: Some(base), .. })) = &entry
                     && !self.pending.is_queued(*id)
                     && !self.pending.is_offered(*id)
@@ -227,13 +255,15 @@ impl Engine {
                     return Ok(Fit::Later);
                 }
                 match (target.look(&name), entry, same) {
+                    // The name is free, on the disk and in the rows.
                     (Found::Absent, _, None) => {}
                     (Found::Unknown(_), ..) => return Ok(Fit::Later),
+                    // Both have the name. That fits only if they are directories that can be merged too.
                     (Found::Present(_), Some((entry, _)), Some((same, _))) => {
                         pairs.push((entry, same, depth + 1));
                     }
                     (Found::Present(stat), ..) if stat.kind == Kind::Directory => {
-                        // An ignored directory never gets a row.
+                        // One of the two has no row yet. If it is ignored it never gets one, so waiting would not end.
                         for parent in [from, into] {
                             let path = self.path_of_row(parent)?.unwrap_or_default().join(&name);
                             if self.ignored_here(&path, true)?.is_some() {
@@ -245,6 +275,7 @@ impl Engine {
                         self.ask_while_waiting(into, &name)?;
                         return Ok(Fit::Later);
                     }
+                    // A file has the name, or a row whose file is gone still claims it.
                     _ => return Ok(Fit::Never),
                 }
             }
@@ -260,13 +291,17 @@ impl Engine {
         let (Some(one), Some(other)) = (directory_of(&source), directory_of(&target)) else {
             return Ok(Err(Fit::Never));
         };
+        // The log is about to decide about the directory, or the name service has yet to tell whom its rights are for.
         if self.pending.is_in_flight(from) || one.lacks_names() {
             return Ok(Err(Fit::Later));
         }
-        if self.is_logged(&source)?
-            || one.stat.mode & other.stat.mode & OWNER_CHANGES != OWNER_CHANGES
-            || !other.attributes().shows_no_more_than(&one.attributes())
-        {
+        // A directory that the log has must live on as itself.
+        if self.is_logged(&source)? {
+            return Ok(Err(Fit::Never));
+        }
+        let may_move_entries = one.stat.mode & other.stat.mode & OWNER_CHANGES == OWNER_CHANGES;
+        // Private files must not end up in a directory that more users can read.
+        if !may_move_entries || !other.attributes().shows_no_more_than(&one.attributes()) {
             return Ok(Err(Fit::Never));
         }
         Ok(self.dir(from).ok().zip(self.dir(into).ok()).ok_or(Fit::Later))
@@ -281,6 +316,7 @@ impl Engine {
         target: &Dir,
         depth: usize,
     ) -> Result<(), Fatal> {
+        // The moves change the time of the directory, which must not count as an edit.
         self.directory_written(into);
         for name in names_of(source, MERGED_ENTRIES_MAX).unwrap_or_default() {
             let entry = from.map_or(Ok(None), |from| self.row_at(from, &name))?;
@@ -295,6 +331,7 @@ impl Engine {
                 && let Some((same, _)) = self.row_at(into, &name)?
                 && let (Ok(below), Ok(beside)) = (source.open_dir(&name), target.open_dir(&name))
             {
+                // Both have a directory of this name, so those are merged in turn.
                 let entry = entry.map(|(id, _)| id);
                 self.move_entries(entry, &below, same, &beside, depth - 1)?;
                 if let (Ok(()), Some(id)) = (source.rmdir(&name), entry) {
@@ -305,6 +342,7 @@ impl Engine {
         Ok(())
     }
 
+    /// Drops the row of a directory that was merged into another one and removed.
     fn drop_merged(&mut self, id: LocalId) -> Result<(), Fatal> {
         self.pending.end_missing(id);
         self.children_vanish(id)?;

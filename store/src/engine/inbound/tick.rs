@@ -1,4 +1,7 @@
-//! What only time brings forward: files that could not be placed, contents that no member has, and quarantine.
+//! The timer work of placing: it retries what no event announces, such as a freed name, a closed file or a lost
+//! content.
+//!
+//! Quarantine is the directory beside the folder where replaced files wait until it is known whether they are edits.
 
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
@@ -7,23 +10,27 @@ impl Engine {
     /// Tries again what waits.
     pub(in crate::engine) fn inbound_tick(&mut self) -> Result<(), Fatal> {
         self.databases.tick(self.clock.now_ms);
+        // The watcher does not see below quarantine. Waiting files may need such a look, so this comes before their
+        // retry.
         self.look_out_of_sight()?;
         self.retry_stuck()?;
+        // A file would wait for ever for a content that no member has.
         self.search_contents()?;
+        // The sweep visits only rows, so files in quarantine that have lost theirs get new ones first.
         self.claim_files()?;
+        // An edit that a rename took from its path is remembered until its program has closed the file.
         self.check_unfinished_edits()?;
         self.sweep_quarantine()
     }
 
-    /// When the next [`Self::inbound_tick`] is due, in milliseconds of this run.
+    /// When the next [`Self::inbound_tick`] is due, in milliseconds of this run. `None` lets an idle node sleep.
     pub(in crate::engine) fn inbound_deadline(&self) -> Option<u64> {
-        let later = self.inbound.carried.check_ms().into_iter().chain(self.databases.deadline());
-        self.next_tick(
-            !self.inbound.stuck.is_empty()
-                || self.inbound.rowless_count() > 0
-                || !self.inbound.database_writes.is_empty()
-                || !self.inbound.patch_writes.is_empty(),
-        )
-        .or(later.min())
+        let timers = self.inbound.carried.check_ms().into_iter().chain(self.databases.deadline());
+        // These are polled at every tick. Otherwise only work with a time of its own wakes the engine.
+        let is_polling = !self.inbound.stuck.is_empty()
+            || self.inbound.rowless_count() > 0
+            || !self.inbound.database_writes.is_empty()
+            || !self.inbound.patch_writes.is_empty();
+        self.next_tick(is_polling).or(timers.min())
     }
 }

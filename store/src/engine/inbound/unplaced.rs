@@ -1,4 +1,8 @@
 //! Files of the log that are not in the folder yet, and since which entry each of them waits.
+//!
+//! The queue keeps the order of the log. The oldest waiting entry says up to where the folder shows the log, which
+//! `wait`, locks and hooks rely on. So a file counts as waiting from its first unplaced change until it is really
+//! placed.
 
 use std::collections::BTreeSet;
 
@@ -16,9 +20,11 @@ pub(in crate::engine) struct Unplaced {
     queue: OrderedSet<FileId>,
     since: HashMap<FileId, Index>,
     by_since: BTreeSet<(Index, FileId)>,
-    /// Files that were queued again by their own placing.
+    /// Files that were queued again by their own placing. One that goes on like that has to rest, or the engine would
+    /// spin.
     repeats: HashMap<FileId, Repeats>,
-    /// Files that wait no longer, each with the log index since which it did, until [`Self::take_left`].
+    /// Files that wait no longer, each with the log index since which it did, until [`Self::take_left`]. A file may
+    /// have left only because a local change keeps it from being placed. Then the folder still lacks that entry.
     left: Vec<(FileId, Index)>,
     /// Log index given to files queued from now on.
     now: Index,
@@ -38,7 +44,8 @@ impl Unplaced {
         self.waits(id);
     }
 
-    /// Notes that a file waits, whether it is in the queue or not. One that waits already keeps its log index.
+    /// Notes that a file waits, whether it is in the queue or not. One that waits already keeps its log index, since
+    /// the folder still lacks that earlier entry.
     pub(in crate::engine) fn waits(&mut self, id: FileId) {
         self.waits_since(id, self.now);
     }
@@ -56,7 +63,8 @@ impl Unplaced {
         }
     }
 
-    /// Moves a file of the queue to the end, because it changed.
+    /// Moves a file of the queue to the end, because the log has changed it: its new version must not overtake earlier
+    /// changes. A new version is progress, so the repetitions are counted anew.
     pub(in crate::engine) fn renew(&mut self, id: FileId) {
         self.repeats.remove(&id);
         self.queue.renew(id);
@@ -84,7 +92,8 @@ impl Unplaced {
         }
     }
 
-    /// Notes that a file has changed in the log, and that the comparison with its row did not queue it.
+    /// Notes that a file has changed in the log, and that the comparison with its row did not queue it. It is either up
+    /// to date or kept back by a local change, which the caller of [`Self::take_left`] finds out.
     pub(in crate::engine) fn passed_over(&mut self, id: FileId) {
         if !self.since.contains_key(&id) {
             self.left.push((id, self.now));
@@ -132,6 +141,7 @@ impl Unplaced {
         self.since.get(&id).copied()
     }
 
+    /// The number of files in the queue, without those that were tried and wait.
     pub(in crate::engine) fn len(&self) -> usize {
         self.queue.len()
     }

@@ -1,4 +1,7 @@
 //! Why a file of the log cannot be placed in the folder yet.
+//!
+//! To *place* a file is to bring the folder to its version in the log. Each reason names what it waits for, so that
+//! `status` and `why` can explain the wait, and so that cycles of waits can be found.
 
 use pickbox_fs::{AccountUnknown, FolderError};
 use pickbox_types::content_id::ContentId;
@@ -15,43 +18,50 @@ use crate::sqlite::placing::DatabaseWait;
 pub(in crate::engine) enum WaitReason {
     /// Its content, which is being fetched.
     Content(ContentId),
-    /// This row: its local change, which the watcher may have yet to report, or its own placing.
+    /// This row: its local change, which the watcher may have yet to report, or its own placing. Going on could
+    /// overwrite a user's work.
     Row(LocalId),
-    /// The watcher's look at a name in this directory.
+    /// The watcher's look at a name in this directory, where the disk was not as the rows say.
     Look(LocalId, Name),
     /// Only the next tick: the attempt itself has changed what was in the way.
     Retry,
-    /// The move of its former version from staging to quarantine, which the disk has refused.
+    /// The move of its former version from staging to quarantine, which the disk has refused. That version may hold an
+    /// edit, and staging the file again could delete it.
     Stranded,
-    /// It is a directory that is about to be moved or made readable, and still has files that the log removed from it.
+    /// The removal of files that the log has taken out of this directory. Moving it or making it readable first would
+    /// show them to more users.
     RemovalsFirst,
-    /// It is a directory that goes into one that is still below it on this disk.
+    /// The move of its new parent, which is still below this directory on this disk. A directory cannot go into itself.
     DirectoryFirst,
-    /// It was placed many times in a row and had to be placed again. The next attempt is at this time.
+    /// This time. The file was placed many times in a row and had to be placed again, so it rests instead of spinning.
     Repeats { until_ms: u64 },
-    /// A git command that holds the lock of the file.
+    /// A git command that holds the lock of the file. It would rename its version over the new one, without having seen
+    /// it.
     GitLock,
-    /// The programs of an SQLite database, one of which may be known.
+    /// The programs that use this SQLite database, one of which may be known by name, or a write into it.
     DatabaseInUse(DatabaseWait, Option<String>),
-    /// The job that writes its patches.
+    /// The job that writes the changed blocks of this file of a service, or a program that has to close it first.
     Patching,
-    /// This earlier large file, or a change that waits for one.
+    /// This earlier large file, or a change that waits for one, so that changes appear in the order of the log.
     Later(FileId),
-    /// A large file that it leads to, or that belongs to the same git repository.
-    /// It is this file or below it.
+    /// A large file that it leads to, as a symlink does, or that belongs to the same git repository. Placed first, it
+    /// would point at something that is missing. A deletion or rename also waits for a large file that takes over its
+    /// name, and a deletion for a link that still leads to it. The awaited file is the one named here, or below it.
     BehindLargeFile(FileId),
     /// This earlier file, because the rule `order=strict` applies to it.
     StrictOrder(FileId),
-    /// It is a new directory, and a user may be about to rename another one to its name.
+    /// The second rename of a user's `mv site old; mv new site`, which would fail if this new directory took the name.
     NameVacated,
-    /// The file system refuses.
+    /// The end of an error of the file system, or the removal of an ignored or special file. That may need a person.
     Blocked(FolderError),
-    /// The name service, for an account in the owner or ACL of the file or of a directory above it.
+    /// The name service, for an account in the owner or ACL of the file or of a directory above it. A guess could give
+    /// a private file to another user.
     Account(AccountUnknown),
 }
 
 impl WaitReason {
-    /// Whether the folder is not as the step expected, and nothing has failed.
+    /// Whether the folder is not as the step expected, and nothing has failed. A further look, or moving other files
+    /// out of the way, may end such a wait.
     pub(super) fn is_undecided(&self) -> bool {
         matches!(self, Self::Row(_) | Self::Look(..) | Self::Retry | Self::Stranded)
     }
@@ -67,7 +77,8 @@ pub(in crate::engine) enum NotPlaced {
 /// The result of a step of placing.
 pub(in crate::engine) type Placing<T> = Result<T, NotPlaced>;
 
-/// For callers that go on when a file waits, and end when the node has to stop.
+/// Separates the two ways in which a step ends early, so that `?` passes on a fatal error and the caller keeps the
+/// wait.
 pub(in crate::engine) fn or_waits<T>(placed: Placing<T>) -> Result<Result<T, WaitReason>, Fatal> {
     match placed {
         Ok(value) => Ok(Ok(value)),

@@ -1,4 +1,8 @@
 //! Keeps the bytes that an entry brings, and notes those that it displaces.
+//!
+//! A version normally enters the history when the engine replaces its file. That fails if a program on this host
+//! overwrites the file. So small contents are copied from the entry into the history's *packs* when they arrive. A
+//! displaced content that a snapshot *pins* (needs) is looked for later, and fetched if this node lacks it.
 
 use pickbox_types::content_id::ContentId;
 use pickbox_types::history_rows::HistoryRow;
@@ -13,13 +17,14 @@ use crate::engine::inbound::staged::whole_name;
 use crate::engine::outbound::transfers::content_of;
 use crate::engine::state::Engine;
 
-/// Displaced contents that may wait to be looked for. Beyond that, all pins are.
+/// Displaced contents that may wait to be looked for. Beyond that, all contents of snapshots are checked instead.
 const UNCHECKED_MAX: usize = 65_536;
 /// The largest content of a client that is copied without a reflink. All other work waits meanwhile.
 const COPIED_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 impl Engine {
-    /// Call this for each change that is applied, before its files are placed.
+    /// Call this for each change that is applied, before its files are placed: placing takes large contents out of
+    /// staging. `pruned` are the rows that the entry has removed from the list of old versions.
     pub(in crate::engine) fn keep_applied(
         &mut self,
         change: &Change,
@@ -28,6 +33,7 @@ impl Engine {
         pruned: &[HistoryRow],
     ) -> Result<(), Fatal> {
         for (op, outcome) in change.ops.iter().zip(outcomes) {
+            // An operation without effect makes no version.
             if matches!(outcome, Outcome::Not(_) | Outcome::Refused(_)) {
                 continue;
             }
@@ -36,6 +42,7 @@ impl Engine {
                     (Body::File { content, .. }, Some(data), _) => {
                         self.disk.history.pack(*content, data);
                     }
+                    // A large content that a client wrote. Unlike a program's edit, it is in staging now.
                     (Body::File { content, size }, None, Op::Transact(_)) => {
                         self.keep_put(*content, *size);
                     }
@@ -48,12 +55,15 @@ impl Engine {
                 self.note_displaced(touch);
             }
         }
+        // A node that was away may never have had the displaced versions.
         self.note_missed(change, touched)?;
         self.note_pruned(pruned)
     }
 
+    /// Queues the content that a change displaced, to check later that the history has it if a snapshot needs it.
     fn note_displaced(&mut self, touch: &Touched) {
-        let Some(&Body::File { content, size }) = touch.before.as_ref().map(|it| &it.body) else {
+        let Some(&Body::File { content, size }) = touch.before.as_ref().map(|record| &record.body)
+        else {
             return;
         };
         if content_of(touch.after.as_ref()) == Some(content) {
@@ -61,6 +71,7 @@ impl Engine {
         }
         if self.keeping.wanted.unchecked.len() >= UNCHECKED_MAX {
             self.keeping.wanted.unchecked.clear();
+            // Without the queue, no snapshot is known to be whole until the new check has ended.
             self.keeping.audit.done = None;
             self.keeping.audit_again();
         }
@@ -75,12 +86,13 @@ impl Engine {
         if !self.peers().is_empty() || !history.has_room_for_spare(size) || history.has(content) {
             return;
         }
-        // A start removes a file with the name of a draft.
+        // The next start removes files with this prefix, so a crash leaves no partial copy.
         let name = Name::made("t.draft.spare".to_owned());
         let Ok(source) = staging.open_read(&whole_name(content)) else { return };
         let Ok(spare) = staging.create_anew(&name) else { return };
         let is_copied = spare.clone_from(&source)
-            || size <= COPIED_BYTES_MAX && copy(&source, &spare, size).is_ok();
+            || (size <= COPIED_BYTES_MAX && copy(&source, &spare, size).is_ok());
+        // The copy is only a precaution, so a failure is no error.
         if !(is_copied && self.keep_in_history(&name, content)) {
             let _ = self.disk.staging.unlink(&name);
         }

@@ -5,7 +5,8 @@
 //! far as its history has room. A node that was away does the same for the versions that came and went meanwhile.
 //!
 //! A small file that came with a state, or before there were packs, has no second copy, which a snapshot needs if the
-//! file is overwritten on all hosts. It is packed from the folder.
+//! file is overwritten on all hosts. It is copied from the folder into the *packs*, in which the history
+//! keeps small contents.
 
 use pickbox_raft_core::ids::Index;
 use pickbox_types::alarm::Alarm;
@@ -51,10 +52,13 @@ enum Pass<Key> {
 /// What is left to do.
 #[derive(Debug, Default)]
 pub(super) struct Backfill {
+    /// The search of the list of old versions, from the newest to the oldest.
     versions: Pass<HistoryKey>,
-    /// It has seen the versions go that were displaced up to this entry; zero on a new node.
+    /// Only versions displaced after this entry can have been missed. Zero on a new node, which has missed all.
     missed_after: Index,
+    /// The versions that were found missing.
     wanted: WantedContents,
+    /// The packing of the small files of the folder.
     small_files: Pass<FileId>,
     /// The folder must show this entry before its files are read.
     from: Index,
@@ -79,7 +83,8 @@ impl Engine {
     pub(in crate::engine) fn load_backfill(&mut self) -> Result<(), Fatal> {
         let row = self.meta(VERSIONS_ROW)?;
         let versions = if row.is_some() { Pass::After(None) } else { Pass::Done };
-        let missed_after = row.and_then(|it| postcard::from_bytes(&it).ok()).unwrap_or_default();
+        let missed_after =
+            row.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default();
         let small_files =
             if self.meta(PACKED_ROW)?.is_none() { Pass::After(None) } else { Pass::Done };
         let from = self.index.position().index;
@@ -89,21 +94,24 @@ impl Engine {
         self.find_lacking_versions()
     }
 
-    /// This node has got the entries after this one as a whole state, or has lost its history.
+    /// Begins both searches, because this node has got the entries after `after` as a whole state, or has lost its
+    /// history.
     pub(in crate::engine) fn begin_backfill(&mut self, after: Index) -> Result<(), Fatal> {
         self.search_versions_after(after)?;
         self.drop_meta(PACKED_ROW)?;
         self.load_backfill()
     }
 
-    /// Has the large versions fetched that an entry displaces, if this node was away for all their life. Small ones are
-    /// in the log.
+    /// Begins a search if an entry displaces a large version that this node never had, because it was away for all its
+    /// life. Small ones are in the log.
     pub(super) fn note_missed(
         &mut self,
         change: &Change,
         touched: &[Touched],
     ) -> Result<(), Fatal> {
         for touch in touched {
+            // The version is displaced, the entry is applied late, and the file on this disk has never reached that
+            // version.
             if let Some(before @ Record { body: Body::File { size, .. }, .. }) = &touch.before
                 && *size > INLINE_BYTES_MAX
                 && touch.after.as_ref().is_none_or(|after| after.body != before.body)
@@ -121,8 +129,10 @@ impl Engine {
         Ok(self.row(id)?.and_then(|row| row.base))
     }
 
+    /// Starts the search for versions displaced after an entry, and stores that it is owed.
     fn search_versions_after(&mut self, after: Index) -> Result<(), Fatal> {
         let backfill = &mut self.keeping.backfill;
+        // A search that is under way must not be narrowed.
         if backfill.versions == Pass::Done || after < backfill.missed_after {
             backfill.missed_after = after;
         }
@@ -137,7 +147,8 @@ impl Engine {
             return Ok(());
         }
         self.find_lacking_versions()?;
-        // The files of the folder come first.
+        // The files of the folder come first: old versions must not delay their transfers, and small files can be
+        // packed only once they are placed.
         if self.has_scanned()
             && self.folder_condition() == FolderCondition::Filled
             && self.placed_index() >= self.keeping.backfill.from
@@ -148,6 +159,7 @@ impl Engine {
         Ok(())
     }
 
+    /// Searches the next rows of the list of old versions, and queues those that this node should have and lacks.
     fn find_lacking_versions(&mut self) -> Result<(), Fatal> {
         let Backfill { versions: Pass::After(before), wanted, .. } = &self.keeping.backfill else {
             return Ok(());
@@ -160,6 +172,7 @@ impl Engine {
         rows.retain(|row| row.key.index > missed_after);
         self.keeping.backfill.versions =
             rows.get(PER_TICK - 1).map_or(Pass::Through, |last| Pass::After(Some(last.key)));
+        // A new node has missed every version. A returning one fetches only those that it had no chance to keep.
         for row in rows {
             if let Body::File { content, size: size @ 1.. } = row.body
                 && self.lacks_old(content, size)?
@@ -176,6 +189,7 @@ impl Engine {
         let backfill = &mut self.keeping.backfill;
         let wanted = WantedContent { size, lack: Lack::Missing, spans: Vec::new(), failed: None };
         backfill.wanted.note(content, wanted);
+        // The repair of a corrupt version can ask at any time. That needs the fetching, but no search of the past.
         if backfill.versions == Pass::Done {
             backfill.versions = Pass::Through;
             backfill.missed_after = self.index.position().index;
@@ -183,12 +197,19 @@ impl Engine {
     }
 
     /// Whether a returning node has missed a version. One that is still in its folder goes to the history from there.
+    /// One that it displaced itself was not missed: such versions are left to the other nodes.
     fn has_missed(&self, old: &HistoryRow) -> Result<bool, Fatal> {
         let is_here = self.base_of(old.file)?.is_some_and(|base| base.view.body == old.body);
         Ok(old.displaced_by != self.me && !is_here)
     }
 
-    /// Whether an old content is worth fetching. A patched one would come as a whole file, for each cut.
+    /// Whether an old content is worth fetching. It is not if:
+    ///
+    /// - there is no other node to ask;
+    /// - it is a patched version of a service's file (named by a tree), which would come as a whole file for each cut;
+    /// - it would push another version out of the history, or the history has it;
+    /// - a current file has it, so that it comes with the folder;
+    /// - it was removed with `pickbox forget`.
     fn lacks_old(&self, content: ContentId, size: u64) -> Result<bool, Fatal> {
         let history = &self.disk.history;
         Ok(!self.peers().is_empty()
@@ -199,10 +220,12 @@ impl Engine {
             && !self.index.is_forgotten(content)?)
     }
 
+    /// Ends the fetches that have failed, begins further ones, and notes when all is done.
     fn fetch_versions(&mut self) -> Result<(), Fatal> {
         let now_ms = self.clock.now_ms;
         for content in self.keeping.backfill.wanted.fetching() {
             let failure = self.contents.transfers.failure_of(content);
+            // A fetch that is gone without a failure was ended by another part of the engine.
             if failure.is_some() || !self.contents.transfers.fetching.contains(&content) {
                 let wanted = &mut self.keeping.backfill.wanted;
                 wanted.end_fetch(content);
@@ -210,6 +233,8 @@ impl Engine {
                     None | Some(FetchFailure::NobodyReachable | FetchFailure::Busy) => {
                         wanted.rest(content, failure, now_ms);
                     }
+                    // Old versions are kept only as far as possible. Retrying one that no host has, or that the disk
+                    // refuses, would keep the alarm on for ever.
                     Some(_) => wanted.remove(content),
                 }
                 self.release_unwanted(Some(content));
@@ -220,6 +245,7 @@ impl Engine {
         let backfill = &mut self.keeping.backfill;
         if backfill.versions == Pass::Through && backfill.wanted.due_ms().is_none() {
             backfill.versions = Pass::Done;
+            // The fetched versions may have filled the gap that the status shows.
             self.keeping.completeness = super::Completeness::default();
             self.drop_meta(VERSIONS_ROW)?;
         }
@@ -228,6 +254,7 @@ impl Engine {
 
     fn begin_version_fetches(&mut self) -> Result<(), Fatal> {
         while let Some((content, size)) = self.keeping.backfill.wanted.next() {
+            // Checked again, since the history may have filled while the content was queued.
             if self.lacks_old(content, size)? {
                 self.keeping.backfill.wanted.begin_fetch(content, size);
                 self.fetch_from(content, size, Vec::new());
@@ -238,12 +265,13 @@ impl Engine {
         Ok(())
     }
 
-    /// A content has arrived in staging.
+    /// Moves a content that has arrived in staging into the history, if it was fetched as an old version.
     pub(in crate::engine) fn old_version_came(&mut self, content: ContentId) -> Result<(), Fatal> {
         if !self.keeping.backfill.wanted.end_fetch(content) {
             return Ok(());
         }
         self.keeping.backfill.wanted.remove(content);
+        // It was forgotten during the transfer, and must not come back.
         if self.index.is_forgotten(content)? {
             self.release_fetched(content);
         } else {
@@ -252,6 +280,7 @@ impl Engine {
         self.begin_version_fetches()
     }
 
+    /// Copies the next small files of the folder into the packs, as far as these have room.
     fn pack_small_files(&mut self) -> Result<(), Fatal> {
         let Pass::After(after) = self.keeping.backfill.small_files else { return Ok(()) };
         let records = self.index.records(after, PER_TICK)?;
@@ -269,17 +298,21 @@ impl Engine {
             self.keeping.backfill.small_files = Pass::After(Some(*last));
             return Ok(());
         }
+        // The copies must be durable before the index says that they are made.
         self.disk.history.sync_packs();
         self.keeping.backfill.small_files = Pass::Done;
         self.set_meta(PACKED_ROW, &[])
     }
 
-    /// Until this is gone, the next host must not be replaced.
+    /// The alarm that old versions are being fetched. Until it is gone, the next host must not be replaced, since it
+    /// may have the last copies.
     pub(super) fn backfill_alarm(&self) -> Option<Alarm> {
         let Backfill { versions, missed_after, wanted, .. } = &self.keeping.backfill;
         let is_new = *missed_after == Index::ZERO;
-        let is_at_work =
-            is_new && matches!(versions, Pass::After(Some(_))) || wanted.due_ms().is_some();
+        // A new node may lack any version that its search has yet to reach. A returning one usually lacks none, and has
+        // the alarm only if it finds some.
+        let is_searching = is_new && matches!(versions, Pass::After(Some(_)));
+        let is_at_work = is_searching || wanted.due_ms().is_some();
         is_at_work.then(|| {
             let text = format!(
                 "{} is fetching the old versions of files from the other hosts: wait for that before you \

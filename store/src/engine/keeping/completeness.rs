@@ -1,4 +1,4 @@
-//! How far back this node has the bytes of all versions.
+//! Finds how far back this node has the bytes of all versions, for the line `history: complete since` of the status.
 //!
 //! The list of versions is searched from its end for one whose bytes are not here. That happens only when somebody
 //! asks, and covers only the new rows, unless the history has removed something. The files of a service with cuts do not
@@ -24,6 +24,8 @@ impl Engine {
         let removals = self.disk.history.removals();
         let state = &mut self.keeping.completeness;
         if state.search.is_none() {
+            // The history has removed something since the last search, so the rows that were checked must be checked
+            // again.
             if std::mem::replace(&mut state.removals, removals) != removals {
                 state.checked = Index::ZERO;
             }
@@ -34,6 +36,7 @@ impl Engine {
         let state = &self.keeping.completeness;
         let reached =
             state.search.map(|(_, key, wall_ms)| Horizon { index: key.index.get(), wall_ms });
+        // Nothing is promised for the rows that the search has not reached, or that have left the list.
         Ok(reached.unwrap_or(state.gap).max(self.pruned_until()?))
     }
 
@@ -41,6 +44,7 @@ impl Engine {
     pub(super) fn search_gap(&mut self) -> Result<(), Fatal> {
         let Some((top, before, _)) = self.keeping.completeness.search.take() else { return Ok(()) };
         let state = &self.keeping.completeness;
+        // Only the newest gap matters, so the search ends at the known one, or at the rows that were checked before.
         let bottom = state.checked.max(Index::new(state.gap.index));
         let mut rows = if top > bottom {
             self.index.history_before(Some(before), ROWS_PER_STEP)?
@@ -49,6 +53,8 @@ impl Engine {
         };
         rows.retain(|row| row.key.index > bottom);
         let mut next = rows.get(ROWS_PER_STEP - 1).map(|row| (top, row.key, row.wall_ms));
+        // A large file that a program here overwrote left no copy on this node. That is no gap while other nodes keep
+        // the version.
         let is_alone = self.peers().is_empty();
         for row in rows.iter().filter(|row| is_alone || row.displaced_by != self.me) {
             if self.lacks_version(row)? {
@@ -64,20 +70,27 @@ impl Engine {
         Ok(())
     }
 
+    /// Whether the bytes of an old version are missing on this node. Directories, symlinks and empty files have none.
     fn lacks_version(&self, row: &HistoryRow) -> Result<bool, Fatal> {
         let Body::File { content, size: 1.. } = row.body else { return Ok(false) };
         if self.index.services().has_cuts_above(&row.path) || self.has_bytes(content)? {
             return Ok(false);
         }
+        // A version in quarantine is on its way into the history.
         for id in self.pending.quarantined() {
-            if self.row(id)?.and_then(|it| it.base).is_some_and(|base| base.view.body == row.body) {
+            if self
+                .row(id)?
+                .and_then(|quarantined| quarantined.base)
+                .is_some_and(|base| base.view.body == row.body)
+            {
                 return Ok(false);
             }
         }
         Ok(true)
     }
 
-    /// Notes that these rows have left the list, so that the search cannot find them any more.
+    /// Stores the newest of the rows that have left the list of versions. The search cannot find them any more, and
+    /// would call the history complete for their time.
     pub(super) fn note_pruned(&mut self, rows: &[HistoryRow]) -> Result<(), Fatal> {
         let rows = rows.iter().filter(|row| !self.index.services().has_cuts_above(&row.path));
         let Some(newest) = rows.map(horizon_of).max() else { return Ok(()) };

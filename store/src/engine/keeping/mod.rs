@@ -1,9 +1,15 @@
-//! Sees to it that this node keeps the bytes of the past, and says what it lacks.
+//! Sees to it that this node keeps the bytes of the past, and says what it lacks. [`crate::contents::history`] stores
+//! them.
 //!
-//! [`crate::contents::history`] stores them. The engine tells it which entries were applied (`applied.rs`), gets the
-//! contents that snapshots pin and this disk lacks (`pinned.rs`) and those from before the node was there
-//! (`backfill.rs`), finds out how far back the bytes are complete
-//! (`completeness.rs`), and reports both (`report.rs`).
+//! A snapshot *pins* the contents that it needs: the history never removes those. A snapshot with `--copy` also needs
+//! copies of the current files, since a program could overwrite them on all hosts at once.
+//!
+//! - `applied.rs` keeps the contents that entries bring, and notes those that they displace.
+//! - `pinned.rs` fetches the pinned contents that this disk lacks.
+//! - `backfill.rs` fetches the versions from before the node joined, or from while it was away.
+//! - `wanted.rs` is the queue of such fetches, with their retries.
+//! - `completeness.rs` finds out how far back the bytes are complete.
+//! - `report.rs` makes the status and the alarms.
 
 mod applied;
 pub(super) mod backfill;
@@ -28,15 +34,19 @@ use crate::contents::history::SyncRequest;
 /// The state of this part.
 #[derive(Debug, Default)]
 pub(super) struct Keeping {
+    /// The pinned contents that the history lacks.
     wanted: WantedContents,
     audit: PinAudit,
-    /// Whether the snapshots have changed since the index was committed.
+    /// Whether the snapshots have changed since the index was committed. The history counts the pinned contents from
+    /// the committed index, so it is told only afterwards.
     has_new_pins: bool,
     completeness: Completeness,
     backfill: Backfill,
     /// For each snapshot with `--copy` whose contents are all here, by its index: the sync that makes them durable.
+    /// Until it ends, the snapshot is not reported as whole.
     copy_syncs: BTreeMap<u64, SyncRequest>,
-    /// The pinned contents whose objects this run has found corrupt.
+    /// The pinned contents whose objects this run has found corrupt. Their loss is always reported, while that of a
+    /// file which was deleted on every host may be excused.
     corrupt: BTreeSet<ContentId>,
 }
 
@@ -46,27 +56,30 @@ impl Keeping {
         self.audit.next = Some(AuditStep::Begin);
     }
 
-    /// The same, and nothing is known until then.
+    /// Drops all findings, because another node's state has replaced the index. All contents are looked for again.
     pub(super) fn start_over(&mut self) {
         *self = Self::default();
     }
 
-    /// The damaged copies are gone on which the snapshot at this index would have relied.
+    /// Notes that the existing copies for the snapshot at this index were read, and the damaged ones removed. An answer
+    /// for an earlier snapshot does not end the wait for a later one.
     pub(super) fn copies_verified(&mut self, snapshot: Index) {
         self.audit.verifying.take_if(|awaited| *awaited == snapshot);
     }
 }
 
-/// The pass over all contents of snapshots.
+/// The pass over all contents of snapshots, which finds those that the history lacks.
 #[derive(Debug)]
 struct PinAudit {
     /// None between two passes.
     next: Option<AuditStep>,
     /// The newest snapshot made with `--copy` when this pass began.
     copied: Option<Index>,
-    /// The same for the last complete pass; None before the first.
+    /// The newest snapshot with `--copy` that the last complete pass covered, or zero. `None` until a pass is complete:
+    /// no snapshot is known to be whole then.
     done: Option<Index>,
-    /// The new snapshot for which the copies that exist already are being read. The pass waits for that.
+    /// The new snapshot for which the copies that exist already are being read. The pass waits for that, or it would
+    /// count a damaged copy as present.
     verifying: Option<Index>,
 }
 
@@ -82,18 +95,18 @@ enum AuditStep {
     Begin,
     /// With the pins after this one.
     Pins(Option<PinnedContent>),
-    /// With the current files after this one.
+    /// With the current files after this one. Only a snapshot with `--copy` needs these in the history.
     Files(Option<FileId>),
 }
 
 /// The search for the newest version whose bytes are not here.
 #[derive(Debug, Default)]
 struct Completeness {
-    /// The newest that was found.
+    /// The newest such version that was found.
     gap: Horizon,
-    /// The versions displaced up to this entry were looked for,
+    /// The versions displaced up to this entry were looked for.
     checked: Index,
-    /// when the history had counted so many removals.
+    /// The history's count of removals at that time. When it changes, they have to be looked for again.
     removals: u64,
     /// The search that is under way: the entry at which it began, and the last row that it saw, with its time.
     search: Option<(Index, HistoryKey, u64)>,

@@ -1,8 +1,11 @@
-//! Gets the contents that snapshots pin into the history of this node.
+//! Gets the contents that snapshots *pin* (need) into the history of this node.
 //!
 //! Most come by themselves, when a file is displaced. A node lacks one if a program there overwrote or deleted the
 //! file, or if the node never had it. Then it is fetched like any content. The copies of `snapshot create --copy` are
 //! fetched too: the content worker finds them in the folder, and shares their blocks where it can.
+//!
+//! Two things find such contents: each displaced content is looked for, and an *audit* passes over all pins. `Claims`
+//! is a view of the committed index that says which snapshots need a content.
 
 use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;
@@ -31,16 +34,20 @@ impl Engine {
         if std::mem::take(&mut self.keeping.has_new_pins) {
             self.disk.history.request_recount();
         }
+        // Until the log is applied, the index may lack snapshots, and a pinned content would be judged as unpinned.
         if !self.is_live() {
             return Ok(());
         }
         self.search_gap()?;
         self.backfill_tick()?;
+        // The history removes no recent object until it is told whether that is pinned (`settle`). Without snapshots,
+        // none is.
         if self.index.snapshots().all().is_empty() && self.keeping.wanted.due_ms().is_none() {
             self.keeping.audit.next = None;
             self.keeping.audit.done = Some(Index::ZERO);
             return self.disk.history.settle(|_| Ok(false));
         }
+        // Nothing is to be judged or fetched, so the view of the index is not needed.
         if !self.disk.history.has_recent()
             && self.pins_due_ms().is_none_or(|ms| ms > self.clock.now_ms)
         {
@@ -48,6 +55,7 @@ impl Engine {
         }
         let claims = self.disk.history.claims(&self.index.reader())?;
         self.disk.history.settle(|content| claims.is_pinned(content))?;
+        // Until then the rows cannot tell whether a content is still in the folder.
         if !self.has_scanned() {
             return Ok(());
         }
@@ -74,17 +82,22 @@ impl Engine {
         self.next_tick(waits).into_iter().chain(pins).min().filter(|_| self.is_live())
     }
 
-    /// A snapshot was created or deleted.
+    /// Starts the work that follows when a snapshot was created or deleted.
     pub(in crate::engine) fn pins_changed(&mut self) {
         self.keeping.has_new_pins = true;
         self.keeping.wanted.hurry();
-        // The pin of a cut can be for an earlier moment, whose contents are displaced already.
-        if self.index.snapshots().all().iter().any(|it| it.kind == SnapshotKind::Held) {
+        // An ordinary snapshot is of the present, so its contents are noticed when they are displaced. The one that
+        // keeps a service's cut from before a mass change (`Held`) can be of an earlier moment, whose contents are
+        // displaced already.
+        if self.index.snapshots().all().iter().any(|snapshot| snapshot.kind == SnapshotKind::Held) {
             self.keeping.audit_again();
         }
+        // A new snapshot with `--copy` needs copies of all current files.
         let newest = self.index.snapshots().newest_copied();
         if newest > self.keeping.audit.copied {
             self.keeping.audit_again();
+            // It must not rely on a damaged copy, so those that exist are read first. That is done only when the last
+            // entry has created the snapshot, and not again at each start.
             if let Some(snapshot) = newest
                 && snapshot.next() == self.index.position().index
                 && self.is_live()
@@ -95,7 +108,7 @@ impl Engine {
         }
     }
 
-    /// An object of the history was removed because it was corrupt.
+    /// Looks for the contents of snapshots again, because an object of the history was corrupt and is removed.
     pub(in crate::engine) fn object_was_corrupt(
         &mut self,
         content: ContentId,
@@ -122,9 +135,11 @@ impl Engine {
             Some(AuditStep::Pins(after)) => {
                 let mut pins = self.index.pins(after, PER_TICK)?;
                 contents.extend(pins.iter().map(|pin| (pin.content, pin.size)));
-                match pins.pop().filter(|_| contents.len() == PER_TICK) {
-                    Some(last) => Some(AuditStep::Pins(Some(last))),
-                    None => self.keeping.audit.copied.map(|_| AuditStep::Files(None)),
+                let is_full_page = contents.len() == PER_TICK;
+                match pins.pop() {
+                    Some(last) if is_full_page => Some(AuditStep::Pins(Some(last))),
+                    // Only a snapshot with `--copy` needs the current files in the history.
+                    _ => self.keeping.audit.copied.map(|_| AuditStep::Files(None)),
                 }
             }
             Some(AuditStep::Files(after)) => {
@@ -157,14 +172,19 @@ impl Engine {
         }
         let spans = claims.spans_of(content)?;
         let lack = if claims.is_current(&content.0)? {
-            let mut copied = self.index.snapshots().all().iter().filter(|it| it.is_copied);
-            if !copied.any(|it| spans.iter().any(|span| span.contains(&it.index))) {
-                // The file was only renamed, or another one has the same bytes.
+            let mut copied =
+                self.index.snapshots().all().iter().filter(|snapshot| snapshot.is_copied);
+            // A current file has the content: it was only renamed, or another one has the same bytes. That is enough,
+            // except for a snapshot with `--copy`.
+            if !copied.any(|snapshot| spans.iter().any(|span| span.contains(&snapshot.index))) {
                 return Ok(None);
             }
             Lack::Uncopied
         } else if self.index.reader().holders(content)?.is_empty() {
-            // A node keeps each file that it removes for another one. A snapshot can outlast the list of versions.
+            // No file on this disk has it either. A node keeps each file that it removes for another one, so if the
+            // file was deleted, a program here did that. A content without a row counts as deleted, since a snapshot
+            // can outlast the list of versions. Only this kind of loss is excused in scheduled snapshots, and
+            // corruption must not pass for it.
             let was_deleted =
                 claims.row_of(content)?.is_none_or(|row| row.reason == Reason::Deleted);
             if was_deleted && !self.keeping.corrupt.contains(&content) {
@@ -173,9 +193,10 @@ impl Engine {
                 Lack::Missing
             }
         } else {
+            // The log has displaced it, but it is still on this disk, and enters the history when its file is replaced.
             Lack::Leaving
         };
-        // Without other nodes there is no need for a second attempt.
+        // A content is reported as lost after two failures. Without other nodes, the first one needs no attempt.
         let is_lost = matches!(lack, Lack::Missing | Lack::Deleted) && self.peers().is_empty();
         let failed = is_lost.then_some((FetchFailure::NobodyHasIt, 1));
         self.keeping.wanted.note(content, WantedContent { size, lack, spans, failed });
@@ -188,6 +209,7 @@ impl Engine {
         let is_alone = self.peers().is_empty();
         for _ in 0..PER_TICK {
             let Some((content, size)) = self.keeping.wanted.next() else { break };
+            // Since it was queued, the content may have arrived, or its snapshot may have been deleted.
             match self.look_for_pinned(claims, content, size)? {
                 None => self.keeping.wanted.remove(content),
                 Some(Lack::Leaving) => self.keeping.wanted.rest(content, None, now_ms),
@@ -230,7 +252,8 @@ impl Engine {
         Ok(is_kept)
     }
 
-    /// A content has arrived in staging.
+    /// Moves a content that has arrived in staging into the history, if it was fetched for a snapshot, and begins the
+    /// next fetches.
     pub(in crate::engine) fn pinned_content_came(
         &mut self,
         content: ContentId,

@@ -1,4 +1,7 @@
 //! The status of the history, and its alarms.
+//!
+//! A snapshot *pins* the contents that it needs, and the history never removes those. So snapshots can fill a disk, or
+//! be incomplete if a content was lost before it was kept. A *gap* is what this node lacks of one snapshot.
 
 use pickbox_types::alarm::Alarm;
 use pickbox_types::history_status::{HistoryStatus, Horizon, SnapshotGap};
@@ -9,9 +12,9 @@ use pickbox_types::snapshots::{NamedSnapshot, SnapshotKind};
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 
-/// Snapshots fill a disk when less than this part of it can still be pinned,
+/// Snapshots count as filling a disk only when less than this part of it can still be pinned.
 const LEFT_DIVISOR: u64 = 20;
-/// and they take at least this part.
+/// Snapshots are blamed for a full disk only if they take at least this part of it.
 const PINNED_DIVISOR: u64 = 100;
 
 impl Engine {
@@ -38,7 +41,8 @@ impl Engine {
         })
     }
 
-    /// What this node lacks of each snapshot. A copy counts once it is durable, for which this has the history synced.
+    /// What this node lacks of each snapshot. The copies of a snapshot with `--copy` count only once they are durable,
+    /// so this asks the history for a sync when all are there.
     fn snapshot_gaps(&mut self) -> Vec<SnapshotGap> {
         let history = &self.disk.history;
         let checked = self.checked_index();
@@ -47,22 +51,28 @@ impl Engine {
         for snapshot in self.index.snapshots().all() {
             let mut gap = self.keeping.wanted.gap(snapshot.index, snapshot.is_copied);
             let known = syncs.get(&gap.index).copied();
-            if snapshot.is_copied
-                && gap.missing + gap.uncopied == 0
-                && (known.is_some() || gap.index <= checked)
-            {
+            // An empty gap proves nothing before all contents were looked for. If there is a sync, that was so earlier.
+            let is_checked = known.is_some() || gap.index <= checked;
+            if snapshot.is_copied && gap.missing + gap.uncopied == 0 && is_checked {
                 let sync = known.unwrap_or_else(|| history.request_sync());
                 self.keeping.copy_syncs.insert(gap.index, sync);
+                // `snapshot create --copy` waits for the gap to close, and must not return before the copies survive an
+                // outage.
                 gap.uncopied = u64::from(!history.is_synced(sync));
             }
-            gaps.extend((gap.missing + gap.uncopied > 0).then_some(gap));
+            if gap.missing + gap.uncopied > 0 {
+                gaps.push(gap);
+            }
         }
-        // Of two snapshots at one index, the one with `--copy` counts.
+        // Readers take the first gap of an index. Of two snapshots at one index, that must be the one with `--copy`.
         gaps.sort_by_key(|gap| (gap.index, std::cmp::Reverse(gap.uncopied)));
         gaps
     }
 
-    /// Whether a snapshot needs a person. If all hosts run the same clean-up, each scheduled one would.
+    /// Whether a snapshot needs a person, because no host has some of its contents.
+    ///
+    /// A scheduled snapshot is excused if it lacks only files that were deleted here. A clean-up job that runs on all
+    /// hosts leaves no copy anywhere, and would raise the alarm for every such snapshot.
     fn is_incomplete(&self, snapshot: &NamedSnapshot, history: &HistoryStatus) -> bool {
         history.gaps.iter().any(|gap| gap.index == snapshot.index.get() && gap.lost > 0)
             && (snapshot.kind == SnapshotKind::Manual
@@ -74,20 +84,25 @@ impl Engine {
         Some(Horizon { index: past.exact_since().get(), wall_ms: past.exact_since_ms })
     }
 
-    /// The last entry at which a snapshot would be known to be whole, or not.
+    /// The entry up to which the contents of all snapshots have been looked for, so that no gap means a whole snapshot.
     fn checked_index(&self) -> u64 {
         let Some(done) = self.keeping.audit.done else { return 0 };
+        // A displaced content that was not looked for yet, or a small file without its copy, can belong to any
+        // snapshot.
         if !self.keeping.wanted.unchecked.is_empty() || !self.keeping.backfill.has_packed() {
             return 0;
         }
-        let uncopied =
-            self.index.snapshots().all().iter().filter(|it| it.is_copied && it.index > done);
-        uncopied.map(|it| it.index.get() - 1).fold(self.placed_index().get(), u64::min)
+        // Nothing is known of a snapshot with `--copy` that is newer than the last pass over all contents, nor of
+        // entries that the folder does not show yet.
+        let snapshots = self.index.snapshots().all().iter();
+        let uncopied = snapshots.filter(|snapshot| snapshot.is_copied && snapshot.index > done);
+        uncopied.map(|snapshot| snapshot.index.get() - 1).fold(self.placed_index().get(), u64::min)
     }
 
     /// The alarms about the history. Any user of the host may read alarms, so they name no snapshot.
     pub(in crate::engine) fn history_alarms(&self, history: &HistoryStatus) -> Vec<Alarm> {
         let mut alarms = Vec::from_iter(self.backfill_alarm());
+        // Either the disk has refused a pinned content already, or it soon will.
         if history.gaps.iter().any(|gap| gap.refused > 0)
             || self.disk().is_some_and(|disk| fills(history, disk))
         {
@@ -100,11 +115,12 @@ impl Engine {
             alarms.push(Alarm::new(ProblemKind::SnapshotsFillDisk, text));
         }
         let snapshots = self.index.snapshots().all().iter();
-        let incomplete = match snapshots.filter(|it| self.is_incomplete(it, history)).count() {
-            0 => return alarms,
-            1 => "1 snapshot is".to_owned(),
-            count => format!("{count} snapshots are"),
-        };
+        let incomplete =
+            match snapshots.filter(|snapshot| self.is_incomplete(snapshot, history)).count() {
+                0 => return alarms,
+                1 => "1 snapshot is".to_owned(),
+                count => format!("{count} snapshots are"),
+            };
         let text = format!(
             "{incomplete} incomplete: no reachable host has the old contents of some files, for example \
              because they were overwritten in place on all hosts. Run `pickbox snapshot list`, and start \
@@ -119,5 +135,6 @@ impl Engine {
 fn fills(history: &HistoryStatus, disk: DiskSpace) -> bool {
     let lacks_bytes = history.pinnable_bytes < disk.total_bytes / LEFT_DIVISOR;
     let lacks_inodes = history.pinnable_objects < history.pinned_objects / LEFT_DIVISOR;
-    lacks_inodes || lacks_bytes && history.pinned_bytes >= disk.total_bytes / PINNED_DIVISOR
+    let are_snapshots_large = history.pinned_bytes >= disk.total_bytes / PINNED_DIVISOR;
+    lacks_inodes || (lacks_bytes && are_snapshots_large)
 }

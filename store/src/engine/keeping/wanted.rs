@@ -1,4 +1,8 @@
-//! The contents of snapshots that are not in the history of this node, and what is done about each.
+//! The old contents that the history of this node should have and lacks, and the state of fetching each.
+//!
+//! One such list is for the contents of snapshots, and one for the versions that a new or returning node has missed. A
+//! content is queued, being fetched, or *resting* between two attempts. The list also tells the status what each
+//! snapshot lacks.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -22,9 +26,10 @@ const PAUSE_MS_EACH: u64 = 10;
 pub(super) enum Lack {
     /// Nowhere.
     Missing,
-    /// Nowhere, because a program on this host deleted the file.
+    /// Nowhere, because a program on this host deleted the file. It is fetched like a missing one, but its loss raises
+    /// no alarm for a scheduled snapshot.
     Deleted,
-    /// In a current file, of a snapshot that was made with `--copy`.
+    /// Only in a current file, while a snapshot that was made with `--copy` needs a copy in the history.
     Uncopied,
     /// In a file that is about to be displaced, and will come to the history by itself.
     Leaving,
@@ -41,21 +46,24 @@ pub(super) struct WantedContent {
     pub(super) failed: Option<(FetchFailure, u32)>,
 }
 
-/// All of them. Each is in one of the three lists, so this is bounded by the contents of snapshots.
+/// All wanted contents. Each is in one of the three lists, so this is bounded by the contents of snapshots.
 #[derive(Debug, Default)]
 pub(super) struct WantedContents {
     all: BTreeMap<ContentId, WantedContent>,
     queue: VecDeque<ContentId>,
+    /// Each with its weight against `FETCHING_MAX`.
     fetching: Vec<(ContentId, usize)>,
+    /// They share one timer, and are all queued again at `rest_ends_ms`.
     resting: Vec<ContentId>,
     rest_ends_ms: u64,
     pause_ms: u64,
-    /// Contents that entries displaced and snapshots pin, with their sizes. They have not been looked for yet.
+    /// Contents that entries displaced, with their sizes. It has yet to be checked whether a snapshot needs them.
     pub(super) unchecked: VecDeque<(ContentId, u64)>,
 }
 
 impl WantedContents {
-    /// Notes the present state of a content, and queues it if it is new.
+    /// Notes the present state of a content, and queues it if it is new. A known one keeps its count of failures: it is
+    /// noted again before each attempt, and would otherwise never count as lost.
     pub(super) fn note(&mut self, content: ContentId, wanted: WantedContent) {
         if let Some(known) = self.all.get_mut(&content) {
             *known = WantedContent { failed: known.failed, ..wanted };
@@ -101,13 +109,14 @@ impl WantedContents {
         self.fetching.len() < before
     }
 
-    /// Tries a content again later.
+    /// Tries a content again later. Only failures of the same kind in a row add up, and `None` ends the count.
     pub(super) fn rest(&mut self, content: ContentId, failure: Option<FetchFailure>, now_ms: u64) {
         if let Some(wanted) = self.all.get_mut(&content) {
             let before = wanted.failed.filter(|(why, _)| Some(*why) == failure);
             wanted.failed =
                 failure.map(|why| (why, before.map_or(1, |(_, n)| n.saturating_add(1))));
         }
+        // The pause doubles once for each round, and not for each content.
         if self.resting.is_empty() {
             self.pause_ms = (self.pause_ms * 2).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX);
             self.rest_ends_ms = now_ms + self.pause_ms;
@@ -136,12 +145,15 @@ impl WantedContents {
         if is_idle { (!self.resting.is_empty()).then_some(self.rest_ends_ms) } else { Some(0) }
     }
 
-    /// Whether all that no node has of the snapshot at an index are files that were deleted here.
+    /// Whether all contents that no node has of the snapshot at an index are of files that were deleted here.
+    ///
+    /// A scheduled snapshot raises no alarm then. A clean-up job that runs on all hosts leaves no copy anywhere, and
+    /// would make every such snapshot need a person.
     pub(super) fn has_lost_only_deleted(&self, index: Index) -> bool {
-        !self.all.values().any(|it| {
-            it.lack == Lack::Missing
-                && matches!(it.failed, Some((FetchFailure::NobodyHasIt, 2..)))
-                && it.spans.iter().any(|span| span.contains(&index))
+        !self.all.values().any(|wanted| {
+            wanted.lack == Lack::Missing
+                && matches!(wanted.failed, Some((FetchFailure::NobodyHasIt, 2..)))
+                && wanted.spans.iter().any(|span| span.contains(&index))
         })
     }
 
@@ -149,16 +161,18 @@ impl WantedContents {
     pub(super) fn gap(&self, index: Index, is_copied: bool) -> SnapshotGap {
         let mut gap = SnapshotGap { index: index.get(), ..SnapshotGap::default() };
         for wanted in
-            self.all.values().filter(|it| it.spans.iter().any(|span| span.contains(&index)))
+            self.all.values().filter(|wanted| wanted.spans.iter().any(|span| span.contains(&index)))
         {
             match wanted.lack {
                 Lack::Missing | Lack::Deleted => gap.missing += 1,
                 Lack::Uncopied if is_copied => gap.uncopied += 1,
+                // The bytes are on this disk, which is all that this snapshot needs.
                 Lack::Uncopied | Lack::Leaving => continue,
             }
             // A single failure proves little: the file may have been between two places on a peer, and a full disk
             // makes room.
             match wanted.failed {
+                // A content that a current file has is not lost, even if its copy failed.
                 Some((FetchFailure::NobodyHasIt, 2..)) if wanted.lack != Lack::Uncopied => {
                     gap.lost += 1;
                 }

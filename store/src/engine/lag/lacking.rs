@@ -1,4 +1,8 @@
-//! Since which entry the folder lacks committed changes of a service.
+//! Follows since which entry the folder lacks committed changes of a service. The oldest such entry gives a standby's
+//! lag.
+//!
+//! Files are added as entries are applied. Nothing reports when one is placed, so placed files are removed lazily: only
+//! the oldest member of a set has to be right.
 
 use super::{LagView, Lags};
 use crate::agreed::Touched;
@@ -9,36 +13,44 @@ impl Lags {
     pub(in crate::engine) fn note_changes(&mut self, touched: &[Touched], view: &dyn LagView) {
         let now = view.now();
         for touch in touched {
+            // A file that still lacks an earlier change keeps that older entry, or a busy file that is never placed
+            // would show no lag. If it was placed meanwhile, its old entry is only a leftover. That is known only after
+            // the search.
             let was_placed = self.is_complete && !view.lacks(touch.id);
             for (directory, service) in &mut self.services {
+                // A rename concerns the services at both of its ends.
                 if touch.path.iter().chain(&touch.from).any(|path| path.is_within(directory)) {
                     if was_placed {
                         service.lacking.remove(touch.id);
                     }
                     service.lacking.insert(touch.id, now.index);
+                    // Only the writer knows when the change was really made, and it corrects this time.
                     service.timeline.note(now.index, now.ms, now.ms);
                 }
             }
         }
     }
 
-    /// Makes sure that the first file of each service is still lacking.
+    /// Makes sure that the oldest file in each service's set is still lacking. If entries were not followed, it first
+    /// searches for their files.
     pub(in crate::engine) fn review_lacking(&mut self, view: &dyn LagView) -> Result<(), Fatal> {
         if !self.is_complete {
+            // A search during the start would miss files, and is not repeated.
             if !view.knows_all_lacking() {
                 return Ok(());
             }
             // This run has not followed the entries of these files, so only their newest versions are known.
             view.visit_lacking(&mut |id, paths, index| {
-                for service in self.at(paths).filter(|it| !it.lacking.contains(id)) {
+                for service in self.at(paths).filter(|service| !service.lacking.contains(id)) {
                     service.lacking.insert(id, index);
                 }
             })?;
             self.is_complete = true;
         }
         let count = view.lacking_count();
-        for lacking in self.services.values_mut().map(|it| &mut it.lacking) {
-            // Placed files must not pile up behind one that is stuck.
+        for lacking in self.services.values_mut().map(|service| &mut service.lacking) {
+            // Placed files must not pile up behind one that is stuck. At twice the count, a sweep removes at least
+            // half, which pays for it.
             if lacking.len() > 2 * count {
                 lacking.retain(|id| view.lacks(id));
             }

@@ -1,9 +1,16 @@
-//! Measures how far the data of each service is behind; see [`pickbox_types::service_lag`].
+//! Measures how far the data of each service is behind, which is what a failover would lose.
 //!
-//! `unsent` follows the writer's changes into the log, and `lacking` those of the log into the folder. Each change is
-//! assigned to its service when it arises, so that `report` searches nothing.
+//! On the writer, the [lag](pickbox_types::service_lag) is the age of the oldest change that the log lacks. On any
+//! other host it is that of the oldest change that its folder lacks. Each change is assigned to its service when it
+//! arises, so that a report searches nothing. [`Lags`] does not know the engine; `lag_adapter` connects it.
 //!
-//! [`Lags`] does not know the engine. It reads through a [`LagView`], and `lag_adapter` connects it.
+//! - `view`: what it reads of the rest of the host.
+//! - `unsent`: follows the writer's changes into the log.
+//! - `lacking`: follows the log's changes into the folder.
+//! - `timeline`: when the changes in each entry were made.
+//! - `oldest`: a set that knows its oldest member.
+//! - `verdict`: whether a lag is a problem.
+//! - `report`: puts these together for the status.
 
 mod lacking;
 mod oldest;
@@ -31,20 +38,23 @@ use crate::placed::LocalId;
 #[derive(Debug, Default)]
 pub(super) struct Lags {
     services: BTreeMap<RelPath, ServiceLag>,
-    /// Whether the files were added that the folder lacked before their services were followed.
+    /// Whether `lacking` has all files that the folder lacks. It is filled from the entries as they are applied, so it
+    /// needs a search after a start, for a new service, and after entries were skipped.
     is_complete: bool,
     /// The unsent rows that have a version on its way.
     reads: BTreeMap<LocalId, VersionRead>,
-    /// The services of this writer.
+    /// The services of this writer, each with the start of its turn in milliseconds since 1970.
     own: Vec<(RelPath, u64)>,
 }
 
 /// The measurements of one service. Times are in milliseconds of this run.
 #[derive(Debug, Default)]
 struct ServiceLag {
+    /// Whether this host is its writer.
     is_own: bool,
     /// The entry from which on its changes are in the timeline.
     began_index: u64,
+    /// When this host began to measure it. That stands in for the unknown times of earlier changes.
     began_ms: u64,
     timeline: Timeline,
     /// The rows with changes that the log lacks, by the time of the first.
@@ -55,7 +65,8 @@ struct ServiceLag {
 }
 
 impl Lags {
-    /// The agreed state was replaced, without the entries that led to it.
+    /// Notes that the agreed state was replaced without the entries that led to it, so that their files have to be
+    /// searched.
     pub(super) fn skip_entries(&mut self) {
         self.is_complete = false;
     }
@@ -63,7 +74,10 @@ impl Lags {
     /// The services that have one of these paths.
     fn at<'a>(&'a mut self, paths: &'a [RelPath]) -> impl Iterator<Item = &'a mut ServiceLag> {
         let has = |directory: &RelPath| paths.iter().any(|path| path.is_within(directory));
-        self.services.iter_mut().filter(move |(directory, _)| has(directory)).map(|(_, it)| it)
+        self.services
+            .iter_mut()
+            .filter(move |(directory, _)| has(directory))
+            .map(|(_, service)| service)
     }
 
     /// Takes up the services that the rules name now. Returns whether [`Self::own`] has changed.
@@ -71,6 +85,7 @@ impl Lags {
         let mut former = std::mem::take(&mut self.services);
         let mut own = Vec::new();
         for Service { directory, own_since_ms } in services {
+            // The folder may lack files of a new service from entries that were not followed.
             self.is_complete &= former.contains_key(&directory);
             let mut service = former.remove(&directory).unwrap_or_else(|| ServiceLag {
                 began_index: now.index,
@@ -79,6 +94,7 @@ impl Lags {
             });
             let is_own = own_since_ms.is_some();
             if std::mem::replace(&mut service.is_own, is_own) != is_own {
+                // A writer and a standby measure different things, so nothing of the former role may linger.
                 service.unsent = Oldest::default();
                 service.verdict = LagVerdict::default();
             }
@@ -88,7 +104,9 @@ impl Lags {
         if own == self.own {
             return false;
         }
-        self.reads.retain(|id, _| self.services.values().any(|it| it.unsent.contains(*id)));
+        // Nothing else would remove the rows of a service that this host no longer writes.
+        self.reads
+            .retain(|id, _| self.services.values().any(|service| service.unsent.contains(*id)));
         self.own = own;
         true
     }
@@ -102,9 +120,10 @@ impl Lags {
         !self.services.is_empty()
     }
 
-    /// Whether the folder shows all committed changes of a service.
+    /// Whether the folder is known to show all committed changes of a service. Cuts are turned on only then, since they
+    /// would delete what it lacks; so "unknown" counts as no.
     pub(super) fn has_all_files_of(&self, directory: &RelPath) -> bool {
         self.is_complete
-            && self.services.get(directory).is_some_and(|it| it.lacking.first().is_none())
+            && self.services.get(directory).is_some_and(|service| service.lacking.first().is_none())
     }
 }

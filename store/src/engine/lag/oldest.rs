@@ -1,4 +1,5 @@
-//! A set whose oldest member is found without a search.
+//! A set whose oldest member is found without a search. The lag of a service is the age of its oldest waiting change,
+//! and is looked at in every pass.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +17,8 @@ impl<K> Default for Oldest<K> {
 }
 
 impl<K: Copy + Ord> Oldest<K> {
-    /// Adds a member. One that waits for longer already stays as it is.
+    /// Adds a member. One that has waited for longer keeps its time, or a file that keeps changing would never seem
+    /// late.
     pub(super) fn insert(&mut self, key: K, since: u64) {
         let since = self.remove(key).map_or(since, |former| former.min(since));
         self.since.insert(key, since);
@@ -43,7 +45,7 @@ impl<K: Copy + Ord> Oldest<K> {
         self.since.len()
     }
 
-    /// The oldest member, after the time since which it waits.
+    /// Since when the oldest member waits, and that member.
     pub(super) fn first(&self) -> Option<(u64, K)> {
         self.by_since.first().copied()
     }

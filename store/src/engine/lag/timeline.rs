@@ -1,12 +1,16 @@
 //! When the changes of a service were made, by the entries that have them.
+//!
+//! A host knows up to which entry its folder is complete. The timeline turns that into an age: how old is the oldest
+//! change after that entry? It has a bounded size, so it merges neighbours. It errs only towards older, so that a lag
+//! is never reported as smaller than it is.
 
 use pickbox_types::service_lag::CommitAge;
 
 /// The most marks of one service. The older they are, the more entries they stand for.
 const MARKS_MAX: usize = 128;
-/// Ages below this need no more precision than this one.
+/// Errors are weighed relative to the age. Younger marks count as this old, or they would use up all the room.
 const RECENT_MS: u64 = 10_000;
-/// Ages above this need only a quarter of the precision.
+/// Ages above this need only a quarter of the precision, which leaves more marks for the recent minutes.
 const OLD_MS: u64 = 600_000;
 
 /// The entries after the previous mark, up to `index`, have no change from before `made_ms`.
@@ -21,10 +25,12 @@ struct Mark {
 pub(super) struct Timeline(Vec<Mark>);
 
 impl Timeline {
-    /// The newest entry has a change that was made at this time.
+    /// Notes that the newest entry has a change that was made at `made_ms`.
     pub(super) fn note(&mut self, index: u64, made_ms: u64, now_ms: u64) {
-        // A host that lacks those entries counts as lacking this one too.
+        // A host that lacks an earlier entry lacks this one too. So if this change is older, it decides for those as
+        // well.
         while self.0.pop_if(|last| last.made_ms >= made_ms).is_some() {}
+        // Otherwise this entry has a mark with an older change already.
         if self.0.last().is_none_or(|last| last.index < index) {
             self.0.push(Mark { index, made_ms });
         }
@@ -40,13 +46,16 @@ impl Timeline {
     pub(super) fn ages(&self, most: usize, now_ms: u64) -> Vec<CommitAge> {
         let mut thinned = self.clone();
         thinned.thin(most, now_ms);
-        let age =
-            |it: &Mark| CommitAge { index: it.index, age_ms: now_ms.saturating_sub(it.made_ms) };
+        let age = |mark: &Mark| CommitAge {
+            index: mark.index,
+            age_ms: now_ms.saturating_sub(mark.made_ms),
+        };
         thinned.0.iter().map(age).collect()
     }
 
     /// Joins the neighbours whose ages differ least. A change may seem older afterwards, but never younger.
     fn thin(&mut self, most: usize, now_ms: u64) {
+        // By how much the later mark would become too old, relative to its age.
         let error = |(earlier, later): (&Mark, &Mark)| {
             let age_ms = now_ms.saturating_sub(later.made_ms);
             let scale_ms = if age_ms > OLD_MS { 4 * age_ms } else { age_ms.max(RECENT_MS) };
@@ -57,6 +66,7 @@ impl Timeline {
                 self.0.iter().zip(self.0.iter().skip(1)).map(error).zip(0..).min()
         {
             let earlier = self.0.remove(at);
+            // The joined mark has the later index and the earlier time.
             if let Some(later) = self.0.get_mut(at) {
                 later.made_ms = earlier.made_ms;
             }

@@ -1,7 +1,10 @@
-//! Since when the writer has changes that the log lacks.
+//! Follows since when the writer of a service has changes that the log lacks. The oldest of them gives its lag.
 //!
 //! A row keeps the time of its first change, however often it changes again. When a version of it is committed, only the
-//! changes after the reading of that version are left.
+//! changes after the reading of that version are left, so the row counts from that reading. Otherwise a file that never
+//! rests would seem ever later, although its versions keep arriving.
+//!
+//! A version travels in a proposal, or as a *snapshot*: a copy of a busy file that is offered to the peers.
 
 use pickbox_types::name::RelPath;
 
@@ -26,33 +29,39 @@ impl Lags {
         id: LocalId,
         view: &dyn LagView,
     ) -> Result<bool, Fatal> {
+        // Without a carrier, the log has all changes of the row.
         let Some(carrier) = view.carrier_of(id)? else {
-            self.services.values_mut().for_each(|it| _ = it.unsent.remove(id));
+            self.services.values_mut().for_each(|service| _ = service.unsent.remove(id));
             self.reads.remove(&id);
             return Ok(false);
         };
         let now_ms = view.now().ms;
-        let is_known = self.services.values().any(|it| it.unsent.contains(id));
+        let is_known = self.services.values().any(|service| service.unsent.contains(id));
+        // A row outside this writer's services is not measured.
         if !is_known && !self.count_as_unsent(id, now_ms, view)? {
             return Ok(false);
         }
         let snapshot = match carrier {
-            // Its end need not change the pending work again.
+            // When the snapshot is dropped, the pending work need not change again. The row would then stay unsent for
+            // ever.
             Carrier::EndedSnapshot => return Ok(true),
             Carrier::Snapshot(ticket) => Some(ticket),
             Carrier::Proposal => None,
             Carrier::NothingYet => {
+                // A version that was on its way is given up, so its time of reading means nothing any more.
                 self.reads.remove(&id);
                 return Ok(false);
             }
         };
+        // A version keeps the time at which it was first seen on its way, because it lacks the changes since then.
         if self.reads.get(&id).is_none_or(|read| read.snapshot != snapshot) {
             self.reads.insert(id, VersionRead { snapshot, at_ms: now_ms });
         }
         Ok(false)
     }
 
-    /// Returns whether the row belongs to a service of this writer.
+    /// Counts a row as unsent since this time, or since earlier if it was already. Returns whether it belongs to a
+    /// service of this writer.
     fn count_as_unsent(
         &mut self,
         id: LocalId,
@@ -61,14 +70,15 @@ impl Lags {
     ) -> Result<bool, Fatal> {
         let paths = view.paths_of_row(id)?;
         let mut is_noted = false;
-        for service in self.at(&paths).filter(|it| it.is_own) {
+        for service in self.at(&paths).filter(|service| service.is_own) {
             service.unsent.insert(id, since_ms);
             is_noted = true;
         }
         Ok(is_noted)
     }
 
-    /// The watcher had kept back the change of a row that it has just reported.
+    /// Backdates the change of a row that the watcher has kept back for so long, for example because the file was open.
+    /// If the row has nothing to send, there was no change.
     pub(in crate::engine) fn change_was_delayed(
         &mut self,
         id: LocalId,
@@ -81,18 +91,20 @@ impl Lags {
         Ok(())
     }
 
-    /// The entry that is being applied has a version of this row.
+    /// Notes that the entry being applied has a version of this row.
     pub(in crate::engine) fn version_is_committed(&mut self, id: LocalId, now: Moment) {
         let read_ms = self.reads.remove(&id).map_or(now.ms, |read| read.at_ms);
         for service in self.services.values_mut() {
             if let Some(since_ms) = service.unsent.remove(id) {
+                // Standbys learn from the timeline how old the change is that they lack. The row stays unsent until the
+                // next review shows whether it has changed again.
                 service.timeline.note(now.index, since_ms, now.ms);
                 service.unsent.insert(id, read_ms);
             }
         }
     }
 
-    /// The entry that is being applied has a cut, whose oldest change is from this time.
+    /// Notes that the entry being applied has a cut, whose oldest change is from this time.
     pub(in crate::engine) fn cut_is_committed(
         &mut self,
         directory: &RelPath,
@@ -104,10 +116,12 @@ impl Lags {
         }
     }
 
-    /// The log has the content of a row's snapshot. If it had that before, no entry says so.
+    /// Notes that the log has the content of a row's snapshot. If the log had that before, no entry is committed for
+    /// it, but the row's older changes are no lag any more.
     pub(in crate::engine) fn snapshot_is_in_log(&mut self, id: LocalId) {
         let Some(read) = self.reads.remove(&id) else { return };
         for service in self.services.values_mut() {
+            // Inserting alone would keep the older time.
             if service.unsent.remove(id).is_some() {
                 service.unsent.insert(id, read.at_ms);
             }

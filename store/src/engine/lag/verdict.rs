@@ -1,5 +1,8 @@
-//! Decides whether a lag is a problem. A lag rises and falls with each version of a large file, and the problem must
-//! not come and go with it.
+//! Decides whether the lag of a service, the age of its oldest change that is not replicated, is a problem.
+//!
+//! A lag rises and falls with each version of a large file, and the problem must not come and go with it. So it begins
+//! at the limit, but ends only well below: such a swinging lag keeps half of its peak, and `has_recovered` asks for
+//! less than that.
 
 use pickbox_types::service_lag::has_recovered;
 
@@ -10,7 +13,8 @@ pub(super) struct LagVerdict(bool);
 impl LagVerdict {
     /// Takes a measurement, and returns whether the lag is a problem.
     pub(super) fn measure(&mut self, lag_ms: u64, limit_ms: u64) -> bool {
-        self.0 = lag_ms >= limit_ms || self.0 && !has_recovered(lag_ms, limit_ms);
+        let was_problem = self.0;
+        self.0 = lag_ms >= limit_ms || (was_problem && !has_recovered(lag_ms, limit_ms));
         self.0
     }
 }

@@ -1,4 +1,8 @@
-//! All that the measurements know of the rest of the host.
+//! All that the measurement of lag can read of the rest of the host. The engine implements it, and so do the tests,
+//! which therefore need no engine.
+//!
+//! The *lag* of a service is the age of the oldest change that the log lacks (on its writer) or that the folder lacks
+//! (on any other host).
 
 use pickbox_types::cuts::CutStatus;
 use pickbox_types::name::RelPath;
@@ -24,15 +28,17 @@ pub(in crate::engine) struct Service {
     pub(in crate::engine) own_since_ms: Option<u64>,
 }
 
-/// What carries a change of a row that the log lacks.
+/// What carries a change of a row to the log. It tells when the version on its way was read: once that is committed,
+/// only later changes still count as lag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::engine) enum Carrier {
+    /// No version is on its way.
     NothingYet,
     /// The proposal in flight.
     Proposal,
-    /// The offer of a snapshot of its file.
+    /// The offer of a *snapshot*: a copy of a file that keeps changing. Another ticket means a newer copy.
     Snapshot(Ticket),
-    /// A snapshot whose offer has ended.
+    /// A snapshot whose offer has ended. The row counts as unsent until the snapshot is dropped.
     EndedSnapshot,
 }
 
@@ -42,23 +48,25 @@ pub(in crate::engine) trait LagView {
 
     /// `None` if the log lacks no change of the row.
     fn carrier_of(&self, id: LocalId) -> Result<Option<Carrier>, Fatal>;
-    /// The paths of a row on this disk and in the log.
+    /// The paths of a row on this disk and in the log. After a rename they differ, and may be in two services.
     fn paths_of_row(&self, id: LocalId) -> Result<Vec<RelPath>, Fatal>;
 
     /// Whether the folder lacks the log's version of a file.
     fn lacks(&self, file: FileId) -> bool;
-    /// The number of such files, or more.
+    /// The number of files whose version in the log the folder lacks, or more. It only tells when a sweep pays.
     fn lacking_count(&self) -> usize;
-    /// Whether the start has found all of them.
+    /// Whether the start has found all files that the folder lacks. Before that, none may count as placed.
     fn knows_all_lacking(&self) -> bool;
-    /// Calls `visit` for each, with its paths and the entry of its newest version.
+    /// Calls `visit` for each file that the folder lacks, with its paths and the entry of its newest version.
     fn visit_lacking(&self, visit: &mut dyn FnMut(FileId, &[RelPath], u64)) -> Result<(), Fatal>;
 
-    /// Since when a directory has changes that no cut has brought into the log.
+    /// Since when a directory has changes that no cut has brought into the log. With cuts, its rows have no pending
+    /// work.
     fn uncut_since_ms(&self, directory: &RelPath) -> Option<u64>;
+    /// How the cuts of a service that this host writes are getting on.
     fn cut_status(&self, directory: &RelPath) -> Option<CutStatus>;
-    /// Whether a directory is sent in cuts, and those may have patches.
+    /// Whether a directory is sent in cuts, and those may have patches. The manual then promises a shorter lag.
     fn sends_patches(&self, directory: &RelPath) -> bool;
-    /// The last report of a service's writer, if it is recent.
+    /// The last report of a service's writer, if it is recent. Only the writer knows when its changes were made.
     fn report_of_writer(&self, directory: &RelPath) -> Option<&ServiceProgress>;
 }

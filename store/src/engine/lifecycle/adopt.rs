@@ -1,10 +1,16 @@
-//! Adopts existing files of a folder without rows: at a join, after `--accept-folder`, when the folder's disk went
-//! back in time, and when a node is admitted anew.
+//! Adopts existing files of a folder without rows: at a join, after `--accept-folder`, when the folder's disk went back
+//! in time, and when a node is admitted anew. Without rows, an outdated file looks like an edit, and would be sent to
+//! all nodes.
 //!
 //! An existing file that equals the agreed version is adopted in place, without a proposal or a transfer; only its mode
-//! and time may change. In a *former* folder, a file that equals an old version, or one that was renamed since, was
-//! placed by the log. It is no edit: the agreed version replaces it, and its bytes go to the history. All other files are edits: they are proposed
-//! as new files, or as conflict copies if their name is taken. Missing files do not count as deleted.
+//! and time may change.
+//!
+//! A *former* folder is one that was this node's own before. There, a file that equals an old version, or one that was
+//! renamed since, was placed by the log. It is no edit: the agreed version replaces it, and its bytes go to the
+//! history. In a folder from elsewhere old versions count as edits, since an admin may have restored them on purpose.
+//!
+//! All other files are edits: they are proposed as new files, or as conflict copies if their name is taken. Missing
+//! files do not count as deleted.
 //!
 //! A large file that may be a known version is read on this node before it is offered to others.
 
@@ -28,6 +34,7 @@ impl Engine {
         // Newer files are edits, and one that is written all the time would never let the adoption end.
         let is_looked_at =
             self.has_scanned() && self.pending.looks().all(|(_, look)| !look.delays_adoption);
+        // Files are passed over while an ignore file is being fetched, and are found by a walk afterwards.
         is_looked_at && !reading && !self.misses_rules() && !self.sightings.ignoring.is_walk_owed()
     }
 
@@ -40,6 +47,7 @@ impl Engine {
         {
             return Ok(false);
         }
+        // In any other folder a file that turns up later is an edit anyway.
         if !self.adopts_former() {
             return Ok(true);
         }
@@ -47,6 +55,7 @@ impl Engine {
         let mut mounts = Vec::new();
         for (path, why) in self.sightings.left_out.iter() {
             match why {
+                // At a path that the log never had, there can be no outdated file.
                 LeftOut::Unreadable(_) | LeftOut::Attributes(_) | LeftOut::Unlisted(_)
                     if !self.index.ever_at(path)?.is_empty() =>
                 {
@@ -57,7 +66,8 @@ impl Engine {
             }
         }
         for point in mounts {
-            // Any other mount may stay for good, and no cuts are made during an adoption.
+            // Only a mount that hides replicated files counts. Any other may stay for good, and would keep services
+            // from being sent: no cuts are made during an adoption.
             if self.would_hide_files(&point)? {
                 unread.push(point);
             }
@@ -69,7 +79,9 @@ impl Engine {
 
     /// Whether the adoption is over for the path of a row, and goes on only for others.
     fn is_past_adoption(&self, row: &Placed) -> Result<bool, Fatal> {
-        let Some(adoption) = self.lifecycle.adoption.as_ref().filter(|it| it.is_narrowed()) else {
+        let Some(adoption) =
+            self.lifecycle.adoption.as_ref().filter(|adoption| adoption.is_narrowed())
+        else {
             return Ok(false);
         };
         Ok(self.own_path(row)?.is_none_or(|path| !adoption.covers(&path)))
@@ -80,14 +92,20 @@ impl Engine {
         self.lifecycle.adoption.as_ref().is_some_and(Adoption::is_former)
     }
 
-    /// The agreed version that an existing file is a copy of; `None` if the file is an edit.
+    /// The version of the log that an existing file is a copy of, as a base for its row; `None` if the file is an edit.
+    /// A *superseded* base stands for no particular version: whatever the log has replaces the file, or removes it.
     pub(in crate::engine) fn recognise(
         &self,
         id: LocalId,
         row: &Placed,
     ) -> Result<Option<Base>, Fatal> {
         let (None, Some(seen)) = (&row.base, &row.seen) else { return Ok(None) };
-        let Some(body) = seen.body.clone().filter(|_| self.is_old(seen)) else { return Ok(None) };
+        let Some(body) = seen.body.clone() else { return Ok(None) };
+        // A file that changed after the adoption began is an edit, or one just restored by hand would be removed again.
+        if !self.is_old(seen) {
+            return Ok(None);
+        }
+        // A file in quarantine has no place to compare. Where the adoption is over, an old file was moved in by a user.
         if row.parent == LocalId::QUARANTINE || self.is_past_adoption(row)? {
             return Ok(None);
         }
@@ -99,8 +117,9 @@ impl Engine {
             if record.body == view.body {
                 return Ok(Some(Base { id: there, view, version: record.version }));
             }
-            let whole = record.body != Body::Directory && view.body != Body::Directory;
-            if whole && self.adopts_former() {
+            // A directory cannot be an older version of a file, nor the reverse.
+            let are_files = record.body != Body::Directory && view.body != Body::Directory;
+            if are_files && self.adopts_former() {
                 let versions = self.versions_known(row, Some(there))?;
                 let known = versions.into_iter().find(|known| known.body == view.body);
                 return Ok(match known {
@@ -109,6 +128,7 @@ impl Engine {
                 });
             }
         }
+        // The log has deleted or moved what was at this path, so the entry is removed like a deleted file.
         if self.adopts_former()
             && (self.was_at_path(row, &view.body)? || self.is_outdated(row, &view)?)
         {
@@ -127,21 +147,25 @@ impl Engine {
     /// Whether a large file may be a known version, so that it must be read before it is offered to other nodes.
     pub(in crate::engine) fn may_be_known(&self, id: LocalId, row: &Placed) -> Result<bool, Fatal> {
         let (None, Some(seen)) = (&row.base, &row.seen) else { return Ok(false) };
+        // A newer file is an edit, and one that was found to be unknown has been read already.
         if !self.is_old(seen)
-            || self.lifecycle.adoption.as_ref().is_some_and(|it| it.is_unknown(id))
+            || self.lifecycle.adoption.as_ref().is_some_and(|adoption| adoption.is_unknown(id))
         {
             return Ok(false);
         }
         if self.adopts_former() {
+            // It may be any old version, of any path.
             return Ok(true);
         }
+        // In a folder from elsewhere only the agreed version at this place counts.
         let place = Place { parent: self.file_of(row.parent)?, name: row.name.clone() };
         let Some(there) = self.unclaimed_at(&place)? else { return Ok(false) };
         let body = self.index.record(there)?.map(|record| record.body);
         Ok(matches!(body, Some(Body::File { size, .. }) if size == seen.stat.size))
     }
 
-    /// Reads a large file by an offer to no other node.
+    /// Asks the content worker for the hash of a large file, by an offer whose majority is this node alone. A real
+    /// offer would make all other nodes copy a file that they probably have.
     pub(in crate::engine) fn hash_locally(
         &mut self,
         id: LocalId,
@@ -149,18 +173,23 @@ impl Engine {
     ) -> Result<(), Fatal> {
         let alone = Quorum { sets: vec![vec![self.me]] };
         let logged = self.path_of_row(id)?.map_or(Ok(None), |path| self.index.record_at(&path))?;
-        let expected =
-            row.base.as_ref().map(|it| it.view.body.clone()).or(logged.map(|it| it.body));
+        let expected = row
+            .base
+            .as_ref()
+            .map(|base| base.view.body.clone())
+            .or(logged.map(|record| record.body));
+        // A patched version is named by a tree of block hashes. The file has to be hashed alike to compare equal.
         let reading = match expected {
             Some(Body::File { content, .. }) if content.is_tree() => Reading::Like(content),
             _ => Reading::InPlace,
         };
-        let ticket = self.offer_to(id, row, reading, (Vec::new(), alone))?;
+        let ticket = self.offer_to(id, row, reading, Vec::new(), alone)?;
         self.lifecycle.reading.extend(ticket);
         Ok(())
     }
 
-    /// Whether the body that such a reading has found is a user's, and has to be sent.
+    /// Whether the body that [`Self::hash_locally`] has found is a user's, so that the file has to be offered after
+    /// all.
     pub(in crate::engine) fn has_found_edit(
         &self,
         id: LocalId,
@@ -170,13 +199,14 @@ impl Engine {
         if let Some(base) = &row.base {
             return Ok(base.view.body != *body);
         }
+        // Only a file that was read for the adoption, and whose bytes the log has nowhere, has to be transferred.
         let seen = row.seen.clone().map(|seen| Seen { body: Some(body.clone()), ..seen });
         Ok(self.may_be_known(id, row)?
             && !self.is_content_known(body)?
             && self.recognise(id, &Placed { seen, ..row.clone() })?.is_none())
     }
 
-    /// An existing file is no version of the log, so it is not read in that way again.
+    /// Notes that an existing file is no version of the log, so that it is offered next, and not only hashed again.
     pub(in crate::engine) fn note_unknown_file(&mut self, id: LocalId) {
         if let Some(adoption) = &mut self.lifecycle.adoption {
             adoption.note_unknown(id);
@@ -205,7 +235,7 @@ impl Engine {
         self.precedes_adoption(&seen.stat)
     }
 
-    /// The same for a file without a row.
+    /// Whether a file with this `stat` has not changed since the adoption began. False if there is no adoption.
     pub(in crate::engine) fn precedes_adoption(&self, stat: &Stat) -> bool {
         self.lifecycle.adoption.as_ref().is_some_and(|adoption| adoption.is_old(stat))
     }
@@ -246,7 +276,8 @@ impl Engine {
         Ok(path.map_or(Ok(false), |path| self.index.has_history_below(&path))?)
     }
 
-    /// Whether the log or its history has this content at any path.
+    /// Whether the log or its history has this content at any path. An empty file counts as known: it has no bytes to
+    /// lose.
     pub(in crate::engine) fn is_content_known(&self, body: &Body) -> Result<bool, Fatal> {
         let Body::File { size, content } = body else { return Ok(false) };
         Ok(*size == 0

@@ -1,4 +1,8 @@
-//! The adoption of existing files: its record in the index, and its progress in this run.
+//! The record of an adoption in the index, and its progress in this run.
+//!
+//! A folder is *adopted* when it has files but this node has no rows for them: at a join, or after its state was lost
+//! or its disk restored. Each file is then compared with the log, to tell copies of known versions from edits. The
+//! record lets a restart continue with that; otherwise the remaining files would be sent as edits.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +21,8 @@ use crate::placed::LocalId;
 
 /// The row of the engine's table that exists until all existing files are adopted.
 pub(super) const ADOPTING_ROW: &str = "adopting";
-/// The row with the [`FormerStarts`]. It stays after an adoption, and is apart so that older versions can read the other.
+/// The row with the [`FormerStarts`]. It stays after an adoption. It is a row of its own so that older releases can
+/// still read [`ADOPTING_ROW`].
 const FORMER_STARTS_ROW: &str = "former_starts";
 /// How many versions of a path are compared, the newest first: as many as LOG lists.
 pub(in crate::engine) const VERSIONS_MAX: usize = 1_000;
@@ -39,7 +44,8 @@ pub enum ExistingFilesPolicy {
 pub(in crate::engine) enum Claim {
     /// A user, or unknown: each difference from the log is an edit.
     ExistingFiles,
-    /// This member: before it was admitted anew, or before the folder was restored or copied.
+    /// This member: before it was admitted anew, or before the folder was restored or copied. Old versions in such a
+    /// *former* folder were placed by the log, and are no edits.
     Former,
 }
 
@@ -53,7 +59,9 @@ struct AdoptionNote {
     rule: ExistingFilesPolicy,
 }
 
-/// When the last two adoptions of a former folder began.
+/// When the last two adoptions of a former folder began. An adoption fetches the new name of a renamed file before it
+/// removes the old one. If a snapshot from that time is restored, the next adoption needs the earlier start to see that
+/// no user made the two names.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct FormerStarts {
     earlier: Option<Time>,
@@ -92,13 +100,14 @@ pub(in crate::engine) fn note(
     since: Time,
 ) -> Result<(), Fatal> {
     match claim {
+        // The log marks these files as having been there before, so that an undo does not delete them as new ones.
         Claim::ExistingFiles => first_files::note(index, since)?,
         Claim::Former => FormerStarts::note(index, since)?,
     }
     write_note(index, AdoptionNote { claim, since, rule })
 }
 
-/// Stores the decision about an adoption that waits for one.
+/// Stores the operator's decision about an adoption that waits for one. A decision that was made already stays.
 pub(in crate::engine) fn decide(index: &IndexDb, rule: ExistingFilesPolicy) -> Result<(), Fatal> {
     match under_way(index)? {
         Some(Adoption { note, .. })
@@ -138,7 +147,8 @@ impl Adoption {
         self.note.claim == Claim::Former
     }
 
-    /// Ends it for all but these paths, and returns whether any are left.
+    /// Ends the adoption for all but these paths, and returns whether any are left. A path for which it has ended does
+    /// not come back: an old file there was moved in by a user.
     pub(super) fn narrow_to(&mut self, mut unread: Vec<RelPath>) -> bool {
         unread.retain(|path| self.covers(path));
         !self.unread.insert(unread).is_empty()
@@ -161,7 +171,8 @@ impl Adoption {
         self.unread.as_ref().is_none_or(|unread| unread.iter().any(|top| path.is_within(top)))
     }
 
-    /// Whether a file is older than the adoption.
+    /// Whether a file has not changed in any way since the adoption began. Its change time decides, which no program
+    /// can set.
     pub(super) fn is_old(&self, stat: &Stat) -> bool {
         stat.ctime < self.note.since
     }
@@ -178,14 +189,14 @@ impl Adoption {
     }
 }
 
-/// Whether a file was made before a time.
+/// Whether a file was made before a time. On a file system without birth times, its change time has to do.
 pub(in crate::engine) fn was_there(stat: &Stat, since: Time) -> bool {
     let born = if stat.btime == Time::default() { stat.ctime } else { stat.btime };
     born < since
 }
 
-/// The id of a file that the log deleted under an unknown id. The log never assigns it, because the epoch counts forced
-/// recoveries, and no two rows share it.
+/// A made-up id for an entry that the log has deleted under an unknown id. A row with it as its base is removed like
+/// any deleted file. The log never assigns it, because the epoch counts forced recoveries, and no two rows share it.
 pub(in crate::engine) fn deleted_id(id: LocalId) -> FileId {
     FileId { epoch: u32::MAX, index: Index::new(id.get()), ordinal: u32::MAX }
 }

@@ -57,7 +57,8 @@ impl StateTransfer {
         self.receiver.is_some() || !self.senders.is_empty()
     }
 
-    /// Notes the request of a peer until its turn comes.
+    /// Notes the request of a peer until its turn comes. The request of a new peer is dropped while [`SERVED_MAX`]
+    /// others are being served, since each of them keeps a snapshot of the index and a part of the log.
     fn request(&mut self, from: NodeId, request: PageRequest, now_ms: u64) {
         if self.senders.values().filter(|sender| !sender.is_sent).count() >= SERVED_MAX
             && !self.senders.contains_key(&from)
@@ -76,7 +77,7 @@ impl StateTransfer {
             && self.senders.values().any(|sender| sender.request.is_some())
     }
 
-    /// The peer that gets the next page, if one may be sent now.
+    /// The peer that gets the next page, if one may be sent now. The waiting peers take turns.
     fn next_peer(&mut self) -> Option<NodeId> {
         if !self.has_pages_to_send() {
             return None;
@@ -90,11 +91,13 @@ impl StateTransfer {
         Some(to)
     }
 
+    /// Drops the snapshots of peers that have stopped asking, so that the log is not kept for them for ever.
     fn end_idle_senders(&mut self, now_ms: u64) {
         self.senders.retain(|_, sender| now_ms.saturating_sub(sender.used_ms) < SNAPSHOT_IDLE_MS);
     }
 
-    /// Whether few enough entries were applied since a snapshot was taken that the log is kept for it.
+    /// Whether the log is still kept for a snapshot that was taken when `begun_bytes` of entries were applied. The
+    /// limit keeps a slow receiver from filling this disk.
     fn holds_log_for(&self, begun_bytes: u64) -> bool {
         self.applied_bytes.saturating_sub(begun_bytes) <= HELD_LOG_BYTES_MAX
     }

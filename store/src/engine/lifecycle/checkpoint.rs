@@ -1,14 +1,16 @@
-//! Checkpoints: make the index and the files durable, then let the log drop the entries before.
+//! Checkpoints: make the index and the files durable, then let the log drop the entries before. For an edit only the
+//! log is synced, so until then it may have the only durable copy.
 //!
-//! 1. Files that disk and log agreed on since the last checkpoint are synced on another thread: placed files, and edits
-//!    of this node that were committed, because the log may be the only durable copy of them. Files that come
-//!    meanwhile are synced next, the last few on this thread.
+//! 1. Files that disk and log agreed on since the last checkpoint are synced on another thread: placed files, and
+//!    committed edits of this node. Files that come meanwhile are synced next, the last few on this thread.
 //! 2. The index is committed durably and a new journal begins.
 //! 3. The log may drop the entries before, unless it keeps them for others (see `kept_log`).
 //!
-//! Files that are placed later are perhaps not on the disk, so they are checked after a power outage (see `outage_recovery`).
-//! That check goes by the entry that changed a file, so a large version from before the checkpoint is synced before it is
-//! placed again.
+//! The *floor* is the entry up to which all files are placed and synced. Files of later entries are perhaps not on the
+//! disk, so they are checked after a power outage (see `outage_recovery`). That check goes by the entry that changed a
+//! file, so a large version from below the floor is synced before it is placed again.
+//!
+//! Setting `bytes_since_checkpoint` to at least 1 asks for a checkpoint even if no entry follows.
 
 use pickbox_fs::FolderError;
 use pickbox_raft_core::ids::{Index, LogPosition};
@@ -28,13 +30,18 @@ impl Engine {
     /// When [`Self::checkpoint_tick`] has work.
     pub(super) fn checkpoint_deadline(&self) -> Option<u64> {
         let next_ms = self.next_tick(self.wants_checkpoint())?;
+        // An open outage may end at any tick, and the spool is drained a part at each tick.
         let has_steps = self.lifecycle.outage.is_some() || self.has_spool();
-        let due_ms = self.lifecycle.checkpoint.due_ms(self.lifecycle.bytes_since_checkpoint);
-        Some(due_ms.filter(|_| !has_steps).map_or(next_ms, |due_ms| due_ms.max(next_ms)))
+        match self.lifecycle.checkpoint.due_ms(self.lifecycle.bytes_since_checkpoint) {
+            Some(due_ms) if !has_steps => Some(due_ms.max(next_ms)),
+            _ => Some(next_ms),
+        }
     }
 
     fn wants_checkpoint(&self) -> bool {
+        // Only a checkpoint ends an open power outage.
         let changed = self.lifecycle.bytes_since_checkpoint > 0 || self.lifecycle.outage.is_some();
+        // On a full disk a checkpoint would write before it frees anything.
         let is_able = self.is_live() && !self.waits_for_space();
         self.lifecycle.checkpoint.running.is_none() && is_able && changed
     }
@@ -46,10 +53,12 @@ impl Engine {
     }
 
     pub(in crate::engine) fn checkpoint_tick(&mut self) -> Result<(), Fatal> {
+        // The spool has small contents that wait to be placed. A checkpoint would write them to staging all at once.
         if !self.wants_checkpoint() || self.drains_spool() {
             return Ok(());
         }
-        // While a power outage is open, edits that are made while the daemon is down would count as damage.
+        // While a power outage is open, edits that are made while the daemon is down would count as damage. So it is
+        // closed as soon as it is repaired. After a failure that would mean a try at every tick.
         let settled = self.lifecycle.outage.is_some()
             && !self.lifecycle.checkpoint.failed
             && self.is_outage_settled()?;
@@ -75,11 +84,12 @@ impl Engine {
         Ok(())
     }
 
-    /// The last entry up to which all files are placed.
+    /// The last entry up to which all files are placed, which becomes the next floor.
     fn placed_before(&self) -> Index {
         let Some(since) = self.inbound.unplaced.since() else { return self.index.position().index };
         let before = Index::new(since.get().saturating_sub(1));
-        // The files of a state that was taken over are older than their wait. Below the floor, each would need a sync.
+        // The files of a state that was taken over are of older entries than `since`. If the floor passed them, each
+        // large one would need a sync of its own when it is placed.
         let is_many = self.inbound.unplaced.len() > LATE_FILES_MAX;
         if is_many { before.min(self.lifecycle.checkpoint.floor.index) } else { before }
     }
@@ -94,7 +104,9 @@ impl Engine {
     /// Begins a checkpoint and returns the sync that it needs. `None` if small contents could not be written to
     /// staging: then only the log has them.
     pub(in crate::engine) fn begin_checkpoint(&mut self) -> Result<Option<SyncJob>, Fatal> {
+        // A tool such as `rsync -X` may have removed the attribute by which the next start recognises the folder.
         self.keep_mark();
+        // These notes serve only the repair after a power outage.
         if self.lifecycle.outage.is_none() {
             self.lifecycle.own_writes.clear();
         }
@@ -106,6 +118,7 @@ impl Engine {
         }
         self.lifecycle.checkpoint.running = Some(self.index.position());
         self.lifecycle.checkpoint.placed = self.placed_before();
+        // Both are decided now, since only what is done by now is covered by this sync.
         self.lifecycle.checkpoint.settles_outage =
             self.lifecycle.outage.is_some() && self.is_outage_settled()?;
         self.lifecycle.checkpoint.ends_adoption = self.conclude_adoption()?;
@@ -126,7 +139,8 @@ impl Engine {
     }
 
     /// Syncs on this thread the few files that were placed during the sync. The index contains them, so their entries
-    /// would not be applied again after a power outage, and a power outage of all nodes would lose their bytes.
+    /// would not be applied again after a power outage, and a power outage of all nodes would lose their bytes. Returns
+    /// the position up to which all is synced now; `None` after a failure.
     fn catch_up_sync(&mut self, position: LogPosition) -> Result<Option<LogPosition>, Fatal> {
         if self.index.position() == position {
             return Ok(Some(position));
@@ -150,6 +164,7 @@ impl Engine {
         }
     }
 
+    /// Takes the result of the syncer, and completes the checkpoint or begins another round.
     pub(in crate::engine) fn synced(&mut self, done: &SyncDone) -> Result<(), Fatal> {
         let Some(position) = self.lifecycle.checkpoint.running.take() else { return Ok(()) };
         self.lifecycle.checkpoint.last_ms = self.clock.now_ms;
@@ -161,6 +176,8 @@ impl Engine {
             self.lifecycle.bytes_since_checkpoint = self.lifecycle.bytes_since_checkpoint.max(1);
             return Ok(());
         }
+        // Many files came during the sync, and edits would wait while this thread synced them. The rounds are limited,
+        // or a checkpoint would never end under steady load.
         if self.index.position() != position && !self.lifecycle.unsynced.is_few() {
             // The file system was synced a moment ago, so another sync of all is quicker than one for each file.
             if synced.whole {
@@ -185,20 +202,24 @@ impl Engine {
     /// Commits the index durably; false if the disk is too full.
     fn seal(&mut self, position: LogPosition) -> Result<bool, Fatal> {
         let state = self.disk.state.dir()?;
+        // After a failed write the index would refuse all calls.
         if self.is_short_of_space() {
             return Ok(false);
         }
+        // A file system that was rolled back during this run must not get a checkpoint that vouches for it.
         self.check_stamp()?;
         match self.rows.rotate_journal(&state) {
             Err(FolderError::NoSpace(_)) => return Ok(false),
             other => other?,
         }
+        // A file that is applied but not placed yet was not synced, so it has to stay above the floor.
         let index = position.index.min(self.lifecycle.checkpoint.placed);
         self.lifecycle.checkpoint.floor = LogPosition { index, ..position };
         let bytes =
             postcard::to_allocvec(&self.lifecycle.checkpoint.floor).map_err(|_| Fatal::Encode)?;
         self.set_meta("floor", &bytes)?;
         if std::mem::take(&mut self.lifecycle.checkpoint.settles_outage) {
+            // This is the key of the open power outage.
             self.drop_meta("cut")?;
             self.lifecycle.outage = None;
             self.lifecycle.outage_span = None;
@@ -222,9 +243,12 @@ impl Engine {
             // The former journal still has the note about the proposal.
             return Ok(false);
         }
+        // The entries from which these two could be rebuilt are about to be dropped.
         self.save_changes()?;
         self.save_overwrites()?;
+        // So are the entries with the small old versions that the history has packed.
         self.disk.history.sync_packs();
+        // By the stamp, a later start notices a disk snapshot from before this checkpoint.
         self.advance_stamp()?;
         self.index.checkpoint()?;
         self.rows.remove_older_journals(&state)?;
@@ -240,6 +264,7 @@ impl Engine {
         self.give_up_requests();
         let sealed = self.last_checkpoint();
         if !matches!(sealed, Ok(true)) {
+            // A durable index would claim entries whose files are not synced, and they would not be applied again.
             self.index.abandon();
         }
         sealed.map(drop)
@@ -256,6 +281,7 @@ impl Engine {
             return Ok(false);
         }
         self.settle_directory_times()?;
+        // With this, the next start does not take a reboot for a power outage.
         self.set_meta("mark", b"clean")?;
         let is_sealed = self.seal(self.index.position())?;
         if !is_sealed {
@@ -264,6 +290,7 @@ impl Engine {
         Ok(is_sealed)
     }
 
+    /// Stores a value in the engine's own table of the index; durable with the next checkpoint.
     pub(in crate::engine) fn set_meta(&mut self, key: &str, value: &[u8]) -> Result<(), Fatal> {
         set_meta_of(&self.index, key, value)
     }

@@ -1,4 +1,7 @@
 //! The state of checkpoints: what must be synced, and when the next one is due.
+//!
+//! A checkpoint syncs the files that changed and commits the index, so that the log may drop its older entries. The
+//! *syncer* is the thread that syncs the files, while the engine goes on placing others.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +16,8 @@ pub(in crate::engine) const CHECKPOINT_LOG_BYTES: u64 = 64 * 1024 * 1024;
 const CHECKPOINT_AGE_MS: u64 = 60_000;
 /// Files that the engine syncs itself, one by one, at the end of a checkpoint. All edits wait meanwhile.
 const FEW_FILES: usize = 16;
-/// How often more files than that go back to the syncer. Under steady load each round is shorter than the one before.
+/// How often more than [`FEW_FILES`] go back to the syncer. Under steady load each round is shorter than the one
+/// before, but without a limit the checkpoint might never end.
 const ROUNDS_MAX: u8 = 3;
 
 /// Rows whose files must be synced before a checkpoint lets the log drop the entries that contain them.
@@ -47,6 +51,7 @@ impl Unsynced {
         self.rows.remove(&id);
     }
 
+    /// Whether the engine may sync these files on its own thread.
     pub(super) fn is_few(&self) -> bool {
         !self.whole && self.rows.len() <= FEW_FILES
     }
@@ -72,7 +77,8 @@ pub(in crate::engine) struct CheckpointState {
     pub(super) rounds: u8,
     /// All entries up to here were placed when the sync began. Files of later entries are not part of it.
     pub(super) placed: Index,
-    /// Whether the last checkpoint failed: then the next one waits for its time.
+    /// Whether the last checkpoint failed. Then the next one waits the full interval, so that a failing disk is not
+    /// tried at every tick.
     pub(super) failed: bool,
     /// Whether all damage of a power outage was repaired when this checkpoint began.
     pub(super) settles_outage: bool,
@@ -95,10 +101,10 @@ impl CheckpointState {
         self.rounds <= ROUNDS_MAX
     }
 
-    /// When a checkpoint is due after `bytes` of entries.
+    /// When a checkpoint is due after `bytes` of entries; `None` if nothing has changed.
     pub(super) fn due_ms(&self, bytes: u64) -> Option<u64> {
         let early_ms = if bytes >= CHECKPOINT_LOG_BYTES { Some(0) } else { self.wanted_ms };
-        let early_ms = early_ms.filter(|_| !self.failed).unwrap_or(u64::MAX);
+        let early_ms = if self.failed { u64::MAX } else { early_ms.unwrap_or(u64::MAX) };
         (bytes > 0).then(|| early_ms.min(self.last_ms + CHECKPOINT_AGE_MS))
     }
 }

@@ -1,4 +1,5 @@
-//! Two tables of the index in which the engine keeps its own values.
+//! Two tables of the index in which the engine keeps its own values. They are local to this node, and no part of the
+//! agreed state. What is written here is durable with the next checkpoint.
 
 use pickbox_raft_core::ids::Index;
 use redb::{ReadableTable, TableDefinition};
@@ -9,7 +10,7 @@ use crate::index::{IndexDb, IndexError};
 /// Single values, by their names.
 const META: TableDefinition<&str, &[u8]> = TableDefinition::new("engine");
 
-/// The changes between two checkpoints, by the last entry.
+/// The changes that clients can watch, one row for those between two checkpoints, by their last entry.
 const CHANGES: TableDefinition<u64, &[u8]> = TableDefinition::new("changes");
 
 /// Stores a value.

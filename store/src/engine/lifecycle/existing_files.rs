@@ -1,9 +1,10 @@
-//! Existing files of a joining node that the cluster does not have (trap T19).
+//! Decides what happens to existing files of a joining node that the cluster does not have. They must neither spread to
+//! all nodes nor be lost unless an operator says so.
 //!
-//! The node joins first, because only then it knows the files of the cluster. Equal files are adopted in place
-//! ([`crate::engine::lifecycle::adopt`]). While other files remain and no operator has decided about them, nothing is
-//! proposed and nothing placed, so the folder stays as it is. If none remain after the first scan, the node continues
-//! by itself.
+//! The node joins first, because only then it knows the files of the cluster. Equal files are *adopted*: they stay in
+//! place and count as the log's ([`crate::engine::lifecycle::adopt`]). While other files remain and no operator has
+//! decided about them, nothing is proposed and nothing placed, so the folder stays as it is. If none remain after the
+//! first scan, the node continues by itself.
 
 use pickbox_fs::{Dir, FolderError};
 use pickbox_types::name::{Name, RelPath};
@@ -19,6 +20,7 @@ use crate::placed::{LocalId, Placed};
 const NAMES_MAX: u32 = 100;
 
 impl Engine {
+    /// The policy in force. Outside an adoption all files are edits, which is what `Merge` means.
     fn existing_files_policy(&self) -> ExistingFilesPolicy {
         self.lifecycle.adoption.as_ref().map_or(ExistingFilesPolicy::Merge, Adoption::rule)
     }
@@ -30,11 +32,12 @@ impl Engine {
     /// Whether the folder must stay as it is, because an operator must decide or may have to.
     pub(in crate::engine) fn awaits_adoption_decision(&self) -> bool {
         self.existing_files_policy() == ExistingFilesPolicy::Ask
-            && !(self.has_adopted() && self.pending.awaiting_operator_count() == 0)
+            && (!self.has_adopted() || self.pending.awaiting_operator_count() > 0)
     }
 
     /// Ends asking and discarding once nothing is left for them. Old files that turn up later were moved in by a user.
-    /// This must not happen between the reading of the last file and its comparison.
+    /// This is a step of its own in the pass: between the reading of the last file and its comparison, it would make
+    /// that file count as an edit.
     pub(in crate::engine) fn end_adoption_policy(&mut self) {
         match self.existing_files_policy() {
             ExistingFilesPolicy::Ask if !self.awaits_adoption_decision() => {
@@ -71,11 +74,14 @@ impl Engine {
         }
     }
 
-    /// Moves a file or a whole directory out of the folder. False if that failed.
+    /// Moves a file or a whole directory out of the folder, to where the operator can still find it. False if that
+    /// failed.
     fn discard(&mut self, id: LocalId, row: &Placed) -> Result<bool, Fatal> {
         let Some(path) = self.path_of_row(id)? else { return Ok(false) };
         let moved = self.dir(row.parent).and_then(|dir| {
             let to = self.discarded(&path)?;
+            // The journal or write-ahead log of a database belongs to that file, and must not meet the cluster's
+            // version.
             let side_files = self.side_files_of(&dir, &row.name);
             move_aside(&dir, &row.name, &to)?;
             side_files.iter().try_for_each(|name| move_aside(&dir, name, &to))
@@ -108,7 +114,7 @@ impl Engine {
         Ok(at)
     }
 
-    /// The line of STATUS when an operator must decide. It has no file names.
+    /// The line of STATUS when an operator must decide. It has no file names, because any user of the host may read it.
     pub(in crate::engine) fn adoption_trouble(&self) -> Option<String> {
         if !self.awaits_adoption_decision() || self.pending.awaiting_operator_count() == 0 {
             return None;

@@ -1,7 +1,16 @@
-//! Recovers the files that a former run left in staging and quarantine.
+//! Recovers the files that a former run left in staging and quarantine, the two directories beside the folder.
 //!
-//! No file is deleted without a look at its content. A file whose hash is in its name was made from the log; any other
-//! one is a displaced edit.
+//! A new version is made in staging and then exchanged with the file in the folder. So after a kill, a name in staging
+//! may have the new version, or the file that came out, which may hold a user's edit. No file is deleted without a look
+//! at its content. A file whose hash is in its name was made from the log; any other one may be a displaced edit.
+//!
+//! | name in staging | what it is |
+//! |---|---|
+//! | `c.HASH` | a complete content |
+//! | `t.*` | a temporary file |
+//! | `k.HASH` | bytes from the log on their way to the history |
+//! | `FILE.ENTRY.HASH` | a new version, or the file that it was exchanged with |
+//! | `FILE.out.HASH` | a file that was taken out of the folder |
 
 use std::collections::BTreeMap;
 
@@ -23,6 +32,8 @@ use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
 
 impl Engine {
+    /// Clears staging at a start. `before` has the former rows of the files whose placing the last run was just
+    /// recording.
     pub(super) fn recover_staging(
         &mut self,
         before: &BTreeMap<FileId, Placed>,
@@ -36,6 +47,7 @@ impl Engine {
                 }
                 continue;
             }
+            // The daemon was still writing it; no user's file has this name.
             if text == UNFINISHED_FILE {
                 self.disk.staging.unlink(&name)?;
                 continue;
@@ -59,6 +71,7 @@ impl Engine {
             && self.disk.staging.rename_no_replace(name, &self.disk.quarantine, &row.name).is_ok())
     }
 
+    /// Removes a file in staging, or moves it to the history or to quarantine. `file` and `hash` are those in its name.
     fn recover_staged(
         &mut self,
         name: &Name,
@@ -67,6 +80,7 @@ impl Engine {
         hash: &str,
         before: &BTreeMap<FileId, Placed>,
     ) -> Result<(), Fatal> {
+        // Only an empty directory can be removed like this, and nothing is lost with it.
         if stat.kind == Kind::Directory && self.disk.staging.rmdir(name).is_ok() {
             return Ok(());
         }
@@ -74,6 +88,8 @@ impl Engine {
             Kind::File => self.hash_staged(name, hash)?,
             _ => None,
         };
+        // Such a file has the hash in its name too, but it came out of the folder: it belongs into the history, and a
+        // program may still be writing to it.
         let is_outgoing = name.as_bytes().windows(5).any(|part| part == b".out.");
         let target =
             (stat.kind == Kind::Symlink).then(|| self.disk.staging.read_link(name)).transpose()?;
@@ -85,10 +101,13 @@ impl Engine {
             return self.remove_staged(name, content, stat.size);
         }
         if self.adopts_former() && !name.as_bytes().starts_with(b"k.") {
-            // Its origin is unknown. Once the log is applied, its content can be compared with known versions.
+            // The folder is adopted without its rows, so the file's origin is unknown. Once the log is applied, its
+            // content can be compared with known versions.
             let seen = self.seen(stat, None, None);
             return self.quarantine_it(name, seen, None);
         }
+        // The version that the file had in the folder. If the placing got as far as the exchange, only the former row
+        // has it.
         let base = match file {
             Some(file) => match before.get(&file) {
                 Some(old) => old.base.clone(),
@@ -100,23 +119,28 @@ impl Engine {
             None => None,
         };
         let body = content.map(|content| Body::File { size: stat.size, content });
+        // It is the replaced version, unedited.
         let expected = base.as_ref().is_some_and(|base| Some(&base.view.body) == body.as_ref());
-        // A power outage tears files that the daemon wrote.
+        // A power outage tears files that the daemon wrote, so their hashes need not match their names.
         let is_ours = self.lifecycle.outage.is_some() || name.as_bytes().starts_with(b"k.");
         let is_known = body.as_ref().map_or(Ok(false), |body| self.is_content_known(body))?;
         // As an edit, a file that the outage emptied would replace the sound version on all nodes.
         let is_emptied =
             self.lifecycle.outage.is_some() && stat.kind == Kind::File && stat.size == 0;
-        if expected || is_emptied || base.is_none() && (is_ours || is_known) {
+        // Without a base it is no edit of a file, if the daemon may have written it or the log has its bytes.
+        let is_stray_copy = base.is_none() && (is_ours || is_known);
+        if expected || is_emptied || is_stray_copy {
+            // With a known body it goes to the history.
             let seen = self.seen(stat, body, None);
             return self.retire(name, &seen, None, Written::Maybe);
         }
+        // It may be an edit. Without a body it goes to quarantine, where it is read and compared with its base.
         let seen = self.seen(stat, None, None);
         self.retire(name, &seen, base, Written::Maybe)
     }
 
-    /// Removes a staged file. A large one may be the copy of this node that the log counts, so it is kept as a received
-    /// content.
+    /// Removes a staged file. A large one may be the copy that made this node part of the majority that has the
+    /// content, so it is kept as a received content.
     fn remove_staged(&mut self, name: &Name, content: ContentId, size: u64) -> Result<(), Fatal> {
         if size > INLINE_BYTES_MAX {
             self.contents.staging_gc.found(content);
@@ -125,25 +149,29 @@ impl Engine {
         Ok(self.disk.staging.unlink(name)?)
     }
 
-    /// The id of a file in staging whose name has the start of one. It is its tree if that is what the name or the log has.
+    /// The content id of a file in staging; `None` if it cannot be read. The same bytes have two ids: their SHA-256,
+    /// and the root of a tree of block hashes, which patched files use. This returns the id that begins with `named`,
+    /// or a tree id that the log knows, or else the SHA-256.
     fn hash_staged(&self, name: &Name, named: &str) -> Result<Option<ContentId>, Fatal> {
         let Ok(file) = self.disk.staging.open_read(name) else { return Ok(None) };
         let Ok(ids) = FileIds::of(&file) else { return Ok(None) };
         let found = ids.find(|content| {
             let is_named = content.to_string().get(..16) == Some(named);
             let body = Body::File { size: ids.size, content };
-            Ok::<_, Fatal>(is_named || content.is_tree() && self.is_content_known(&body)?)
+            Ok::<_, Fatal>(is_named || (content.is_tree() && self.is_content_known(&body)?))
         })?;
         Ok(Some(found.unwrap_or(ids.sha256.into_id())))
     }
 
+    /// Makes pending work of each entry in quarantine at a start, since it may hold the only copy of an edit.
     pub(super) fn recover_quarantine(&mut self) -> Result<(), Fatal> {
         for name in names_in(&self.disk.quarantine)? {
+            // The write-ahead log of a replaced database has no row; `recover_kept_wals` takes it up.
             if parse_kept_wal(&name).is_some() {
                 continue;
             }
             if is_marker(&name) {
-                // One that stays does no harm.
+                // A marker only served to send an event to the watcher of the last run. One that stays does no harm.
                 drop(self.disk.quarantine.unlink(&name));
                 continue;
             }
@@ -154,6 +182,7 @@ impl Engine {
                 self.pending.quarantine(id);
                 continue;
             }
+            // The entry has lost its row.
             if !self.reclaim_evicted(&name)? {
                 self.claim_file(name)?;
             }

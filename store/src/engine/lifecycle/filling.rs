@@ -1,5 +1,6 @@
-//! Whether a folder that is new to this node has had all files yet. Until then nobody should serve it. The answer is
-//! stored, because a node that restarts without a majority cannot find it out.
+//! Knows whether a folder that is new to this node has had all files yet. Until then it is *filling*, and a load
+//! balancer should send no requests to this host. The answer is stored, because a node that restarts without a majority
+//! cannot find it out.
 
 use pickbox_types::name::RelPath;
 
@@ -30,6 +31,8 @@ impl Engine {
 
     /// Ends the filling once the folder has the files that the cluster had at this start.
     pub(in crate::engine) fn advance_filling(&mut self) -> Result<(), Fatal> {
+        // The goal is fixed once, or a busy cluster would never let the filling end. Before the scan has ended and an
+        // operator has decided about existing files, it is not known what the folder lacks.
         if self.lifecycle.filling == Filling::Starting
             && self.has_scanned()
             && !self.awaits_adoption_decision()
@@ -40,12 +43,13 @@ impl Engine {
         let progress = self.folder_progress()?;
         if self.shows(&mut WaitGoal::new(last, RelPath::root()), progress)? == Shown::Yes {
             self.lifecycle.filling = Filling::Ending;
+            // This asks for a checkpoint, which stores the end even if no entry follows.
             self.lifecycle.bytes_since_checkpoint = self.lifecycle.bytes_since_checkpoint.max(1);
         }
         Ok(())
     }
 
-    /// Adds the end of the filling to the checkpoint that is being written.
+    /// Adds the end of the filling to the checkpoint that is being written, which also syncs the files.
     pub(super) fn store_filling(&mut self) -> Result<(), Fatal> {
         if self.lifecycle.filling == Filling::Ending {
             self.drop_meta(FILLING_ROW)?;
@@ -54,6 +58,7 @@ impl Engine {
         Ok(())
     }
 
+    /// Whether the folder is fit to be served.
     pub(in crate::engine) fn folder_condition(&self) -> FolderCondition {
         match self.lifecycle.filling {
             _ if self.disk.standing == Standing::Gone => FolderCondition::Missing,

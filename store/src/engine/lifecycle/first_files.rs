@@ -1,4 +1,5 @@
-//! Tells the log which files were in the folder before it was replicated, so that no undo takes them for new ones.
+//! Tells the log which files were in the folder before it was replicated: the *first files*. Their creations get a
+//! note, so that an undo does not take them for new files and delete them.
 
 use pickbox_types::level::Level;
 use pickbox_types::time::Time;
@@ -22,13 +23,15 @@ pub(super) fn note(index: &IndexDb, since: Time) -> Result<(), Fatal> {
 impl Engine {
     pub(super) fn load_first_files(&mut self) -> Result<(), Fatal> {
         let bytes = self.meta(FIRST_FILES_ROW)?;
-        self.lifecycle.first_files_before = bytes.and_then(|it| postcard::from_bytes(&it).ok());
+        self.lifecycle.first_files_before =
+            bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok());
         Ok(())
     }
 
-    /// Whether the creation of a row gets the note.
+    /// Whether the proposal that creates the file of a row marks it as a first file.
     pub(in crate::engine) fn is_first_file(&self, row: &Placed) -> bool {
         let known = self.lifecycle.first_files_before.zip(row.seen.as_ref());
+        // Lower levels of the log's rules have no such note. A row with a base was in the log before.
         self.index.level() >= Level::UNTRACK
             && row.base.is_none()
             && known.is_some_and(|(since, seen)| was_there(&seen.stat, since))
@@ -36,6 +39,7 @@ impl Engine {
 
     /// Ends the notes when all first files are in the log. An old file that turns up later was moved in by a user.
     pub(in crate::engine) fn end_first_files(&mut self) -> Result<(), Fatal> {
+        // A first file may still wait in the outbox, for its transfer, for the scan, or for an operator's decision.
         if self.lifecycle.first_files_before.is_some()
             && self.pending.queued_count() == 0
             && !self.pending.has_offers()

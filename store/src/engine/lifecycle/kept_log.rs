@@ -33,14 +33,16 @@ impl KeptLog {
         self.durable = through;
     }
 
-    /// The last entry that all these members are known to have; `None` if there are none.
+    /// The last entry that all these members are known to have; `None` if there are none. One that has not reported to
+    /// this run may lack everything.
     fn common_to(&mut self, peers: &[NodeId]) -> Option<Index> {
         self.reported.retain(|peer, _| peers.contains(peer));
         peers.iter().map(|peer| self.reported.get(peer).copied().unwrap_or_default()).min()
     }
 }
 
-/// The size of the entries that are kept on a disk with so much free space. It is a power of two, so that it seldom changes.
+/// The size of the entries that are kept on a disk with so much free space. It is a power of two, so that it seldom
+/// changes: each change is a message to the log.
 fn room_for_log(free_bytes: u64) -> u64 {
     let share = (free_bytes.saturating_sub(KEPT_FREE.bytes) / FREE_SHARE).min(HELD_LOG_BYTES_MAX);
     share.checked_ilog2().map_or(0, |bits| 1 << bits)
@@ -58,8 +60,12 @@ impl Engine {
     pub(in crate::engine) fn release_log(&mut self) {
         let durable = self.lifecycle.kept_log.durable;
         let peers = self.peers();
+        // Entries after the last checkpoint are needed by a restart, and those after a state that is being sent by its
+        // receiver.
         let through = self.lifecycle.catchup.held_after().map_or(durable, |held| held.min(durable));
         let release = match self.lifecycle.kept_log.common_to(&peers) {
+            // The entries that a member lacks are kept as far as there is room, but not while the log still has
+            // contents that an admin has ordered to be erased.
             Some(lacked_after) if lacked_after < through && !self.is_erasing_log() => {
                 Release { through, lacked_after, kept_bytes_max: room_for_log(self.free_bytes()) }
             }

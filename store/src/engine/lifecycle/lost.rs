@@ -14,7 +14,7 @@ use crate::engine::rows::journal_file::is_journal;
 const LOST: &str = "lost";
 /// The last former state of the store.
 const KEPT: &str = "store";
-/// The same while files are moved there.
+/// The name of that directory until all files are in it, so that a crash leaves no half state under [`KEPT`].
 const MOVING: &str = "store.new";
 /// The file of the index.
 pub(in crate::engine) const INDEX: &str = "index.redb";
@@ -41,7 +41,8 @@ pub(in crate::engine) fn was_set_aside(state: &StateDir) -> Result<bool, FolderE
     Ok(has(&lost, KEPT)? || has(&lost, MOVING)?)
 }
 
-/// Whether the former state is one that an engine has worked with, so that the state directory is not a new one.
+/// Whether the former state is one that an engine has worked with, so that the state directory is not a new one. An
+/// engine begins by creating a journal.
 pub(in crate::engine) fn has_used_state(state: &StateDir) -> Result<bool, FolderError> {
     let kept = state
         .dir()?
@@ -61,9 +62,11 @@ fn set_aside_by_steps(
     step()?;
     let lost = state.child(LOST)?;
     if has(&lost, KEPT)? && !has(&lost, MOVING)? && !former.iter().any(is_journal) {
-        // These files are from a start that did not come to an engine, which begins with a journal.
+        // These files are from a start that did not come to an engine, which begins with a journal. They must not
+        // replace the state that is kept.
         return former.iter().try_for_each(|name| root.unlink(name));
     }
+    // With `MOVING` there, an earlier call was interrupted and has to be completed.
     if former.is_empty() && !has(&lost, MOVING)? {
         return Ok(());
     }

@@ -1,11 +1,28 @@
 //! The life of an engine: start, checkpoints, state transfer.
 //!
-//! - `startup` opens the engine. [`folder_identity`](crate::engine::disk::folder_identity) accepts or refuses the
-//!   folder, `file_recovery`, `outage_recovery` and `own_writes` repair what the last run left behind.
-//! - `adopt` and `existing_files` compare the files of a folder that is new to this node; `filling` knows when
-//!   it has had all files.
-//! - `checkpoint` makes the index and the files durable, and `kept_log` decides which entries the log may drop then.
-//! - [`catchup`] transfers the whole tree to a node that was away for too long.
+//! | file | job |
+//! |---|---|
+//! | `options`, `open_index` | what an engine is opened with |
+//! | `startup` | opens the engine and replays the journal |
+//! | `lost` | moves the former state aside when the node is admitted anew |
+//! | `file_recovery` | sorts out what the last run left in staging and quarantine |
+//! | `racy`, `racy_files` | read files again that may have changed unseen around the last stop |
+//! | `adopt`, `adoption` | *adoption*: compare files that have no rows with the log, to tell old copies from edits |
+//! | `renamed` | recognises files that the cluster has renamed since, during an adoption |
+//! | `existing_files` | asks about, merges or discards the files that only a joining node has |
+//! | `first_files` | marks the files that were there before replication, so that no undo deletes them |
+//! | `filling` | knows when a new folder has had all files |
+//! | `outage`, `outage_recovery` | detect a power outage, and restore the files that it damaged |
+//! | `outage_scan` | keeps all work back until the folder is scanned after an outage |
+//! | `outage_matching` | recognises entries from the log whose rows an outage has lost |
+//! | `outage_evidence`, `outage_verdict` | tell damage from a user's edit |
+//! | `outage_quarantine` | sorts out what an outage left in quarantine |
+//! | `own_writes` | finds the versions that this node sent just before an outage |
+//! | `checkpoint`, `checkpoint_state` | make the index and the files durable |
+//! | `kept_log` | decides which entries the log may drop |
+//! | [`catchup`] | transfers the whole tree to a node that was away for too long |
+//! | `engine_tables` | the engine's own values in the index |
+//! | `tick` | timer work |
 
 mod adopt;
 pub(super) mod adoption;
@@ -68,7 +85,7 @@ pub(super) enum Filling {
     Starting,
     /// The files up to this entry are on their way.
     Until(Index),
-    /// It is over, but the index does not say so yet.
+    /// It is over, but the index does not say so yet: that waits for the next checkpoint.
     Ending,
     /// It is over.
     #[default]
@@ -82,17 +99,19 @@ pub(super) struct Lifecycle {
     /// The adoption of existing files, while it is in progress.
     pub(super) adoption: Option<Adoption>,
     filling: Filling,
-    /// See `first_files`.
+    /// Files that were made before this time were in the folder before it was replicated. `None` once they are all
+    /// sent.
     first_files_before: Option<Time>,
-    /// Offers to no other node: their files are only read.
+    /// The large files that are only hashed on this node, because they probably equal a version of the log.
     reading: HashSet<Ticket>,
 
     /// Files that a power outage may have damaged.
     pub(super) suspects: BTreeSet<FileId>,
     /// The last entry in which this node has sent each file, where a power outage has made it forget that.
-    own_writes: BTreeMap<FileId, pickbox_raft_core::ids::Index>,
+    own_writes: BTreeMap<FileId, Index>,
     /// Files that may have changed unseen at the end of the last run.
     pub(super) racy: RacyFiles,
+    /// Files whose last change was surely no write, so that the next run need not read them again.
     pub(super) explained: ExplainedChanges,
     /// When this run began, if the last one ended by a power outage. An empty file with an older change time may be damaged.
     outage_time: Option<Time>,
@@ -104,8 +123,11 @@ pub(super) struct Lifecycle {
     has_unscanned: bool,
     /// The files whose inodes were not found after that outage, by inode number and birth time.
     unfound: BTreeMap<(u64, Time), FileId>,
+    /// How many files this run has restored or taken up after an unclean stop, for the status.
     pub(super) recovered: u64,
+    /// The files that the next checkpoint has to sync.
     pub(super) unsynced: Unsynced,
+    /// The size of the entries since the last checkpoint. Any other change that needs a checkpoint makes it at least 1.
     pub(super) bytes_since_checkpoint: u64,
     /// Whether there are changes that readers of the index do not see yet.
     pub(super) index_changed: bool,

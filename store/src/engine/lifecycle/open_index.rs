@@ -26,7 +26,8 @@ pub struct Position {
 /// The row of the engine's table with the position of the last installed state.
 const INSTALLED_ROW: &str = "installed";
 
-/// Stores that a state of this position is being installed.
+/// Stores that a state of this position, received from another node, is being installed. The next start can then tell a
+/// log that rightly ends before the index from one that has lost entries.
 pub(in crate::engine) fn note_installed(
     index: &IndexDb,
     position: LogPosition,
@@ -43,7 +44,8 @@ pub fn open_index(state: &StateDir) -> Result<(IndexDb, Position), Fatal> {
     let name = Name::new(INDEX).map_err(|_| FolderError::Absent(RelPath::root()))?;
     let dir = state.dir()?;
     let is_empty = dir.look(&name).known()?.is_none_or(|stat| stat.size == 0);
-    // The first journal is created after the index is on the disk.
+    // The first journal is created after the index is on the disk. So with a journal, an empty index is a lost one, and
+    // must not be taken for that of a new node.
     if is_empty && names_in(&dir)?.iter().any(is_journal) {
         return Err(IndexError::Corrupt("its file is empty or missing").into());
     }
@@ -56,6 +58,7 @@ pub fn open_index(state: &StateDir) -> Result<(IndexDb, Position), Fatal> {
     let applied = index.position();
     let row = meta_of(&index, INSTALLED_ROW)?;
     let installed: Option<LogPosition> = row.and_then(|bytes| postcard::from_bytes(&bytes).ok());
+    // Once a later entry is applied, the log must have that entry.
     let installed = installed == Some(applied);
     let position = Position { applied, members: index.members().clone(), installed };
     Ok((index, position))

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 /// A power outage, from the start that detects it until all files that it may have damaged are checked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) struct Outage {
-    /// Files that the log changed after this entry are suspect; `None` once they are all in `left`.
+    /// Files that the log changed after this entry are *suspect*: they may be damaged. `None` once a checkpoint has put
+    /// those that are not checked yet into `left`.
     pub(in crate::engine) since: Option<Index>,
     /// When it was detected.
     pub(in crate::engine) time: Time,

@@ -1,4 +1,8 @@
-//! Collects the facts about a suspect file for [`OutageTimes::is_edit`].
+//! Collects the facts by which [`OutageTimes::is_edit`] tells a user's edit from the damage of a power outage.
+//!
+//! The question comes up for a *suspect* file, one that the outage may have damaged, when it differs from the log.
+//! Damage is replaced by the log's version, and an edit is sent. The main clue is the modification time: an outage can
+//! leave the time of a version from before it, but makes up no new one.
 
 use pickbox_fs::Found;
 use pickbox_raft_core::ids::Index;
@@ -23,7 +27,8 @@ use crate::placed::{LocalId, Placed, Seen};
 const OUTAGE_LAST_WRITE: &str = "cut-last-write";
 
 impl Engine {
-    /// Stores when the run before a power outage last wrote its journal: later runs write theirs.
+    /// Stores when the run before a power outage last wrote its journal. That journal is removed at this start, and a
+    /// later run may still have files to judge.
     pub(super) fn note_last_write(&mut self) -> Result<(), Fatal> {
         let written = self.rows.former_written();
         let bytes = postcard::to_allocvec(&written).map_err(|_| Fatal::Encode)?;
@@ -54,20 +59,24 @@ impl Engine {
     ) -> Result<bool, Fatal> {
         let Some(detected) = self.lifecycle.outage_time else { return Ok(false) };
         let times = self.outage_times(detected)?;
+        // A save after the outage is an edit even if it has the time of a version. The times of a directory move with
+        // any of its entries, so they prove nothing about the directory itself.
         if !row.is_seen_directory()
-            && row.seen.as_ref().is_some_and(|it| times.is_written_since(&it.stat))
+            && row.seen.as_ref().is_some_and(|seen| times.is_written_since(&seen.stat))
         {
             return Ok(true);
         }
         let agreed = self.agreed(file)?;
         let (difference, changed) = match &row.seen {
             Some(seen) => (self.difference(row, seen, file, agreed.as_ref())?, seen.stat.ctime),
+            // A missing file has no times, but its deletion changed the directory.
             None => (Difference::Entry, self.changed_above(row.parent)?),
         };
         let placement = self.placement(row, agreed.as_ref())?;
         Ok(times.is_edit(difference, changed, placement))
     }
 
+    /// How the entry on the disk differs from `file` in the log.
     fn difference(
         &self,
         row: &Placed,
@@ -80,21 +89,24 @@ impl Engine {
         }
         let base = row.base.as_ref().map(|base| &base.view);
         let views: Vec<&View> = agreed.map(|agreed| &agreed.view).into_iter().chain(base).collect();
+        // The bytes are those of the current version or of the base, so they are neither torn nor new.
         if views.iter().any(|view| Some(&view.body) == seen.body.as_ref()) {
             return Ok(Difference::Metadata);
         }
         let mtime = seen.attributes().mtime;
         let versions = self.index.newest_history(&HistoryFilter::File(file), VERSIONS_MAX)?;
-        // A later version may have the time of a user's write by chance.
+        // Only versions up to `over`, the last entry before the outage, can have been on this disk. A later one may have
+        // the time of a user's write by chance.
         let over = self.outage_over()?.unwrap_or(Index::MAX);
         let has_old_time = base.is_some_and(|view| view.attributes.mtime == mtime)
             || self
                 .index
                 .record(file)?
-                .is_some_and(|it| it.made() <= over && it.attributes.mtime == mtime)
-            || versions.iter().any(|it| it.made <= over && it.attributes.mtime == mtime)
+                .is_some_and(|now| now.made() <= over && now.attributes.mtime == mtime)
+            || versions.iter().any(|old| old.made <= over && old.attributes.mtime == mtime)
             || self.is_former_occupant(seen)?;
-        Ok(match (matches!(seen.body, Some(Body::File { size: 0, .. })), has_old_time) {
+        let is_empty = matches!(seen.body, Some(Body::File { size: 0, .. }));
+        Ok(match (is_empty, has_old_time) {
             (false, false) => Difference::NewContent,
             (false, true) => Difference::ContentWithOldTime,
             (true, false) => Difference::Emptied(mtime),
@@ -107,22 +119,29 @@ impl Engine {
     /// A version that is younger than the outage does not count: it may be this very file, under a temporary name.
     /// This goes by content, for the renames that the exact past does not have.
     fn is_former_occupant(&self, seen: &Seen) -> Result<bool, Fatal> {
+        // All empty files have the same content, so it identifies none of them.
         let Some(Body::File { content, size: 1.. }) = seen.body else { return Ok(false) };
         let Some(OutageSpan { since, over, .. }) = self.lifecycle.outage_span else {
             return Ok(false);
         };
         let mtime = seen.attributes().mtime;
+        // Files that the log has moved.
         for holder in self.index.holders_of_content(content, VERSIONS_MAX)? {
-            let record = self.index.record(holder)?.filter(|it| it.made() <= over);
-            if record.is_some_and(|it| it.changed > since && it.attributes.mtime == mtime) {
+            let record = self.index.record(holder)?.filter(|record| record.made() <= over);
+            if record
+                .is_some_and(|record| record.changed > since && record.attributes.mtime == mtime)
+            {
                 return Ok(true);
             }
         }
+        // Files that the log has replaced or deleted.
         let versions = self.index.newest_history(&HistoryFilter::Content(content), VERSIONS_MAX)?;
-        let mut older = versions.iter().filter(|it| it.made <= over);
-        Ok(older.any(|it| it.key.index > since && it.attributes.mtime == mtime))
+        let mut older = versions.iter().filter(|old| old.made <= over);
+        Ok(older.any(|old| old.key.index > since && old.attributes.mtime == mtime))
     }
 
+    /// Whether a row proves that the agreed version had reached the disk before the outage. Rows are recorded in the
+    /// journal after their files are placed, so this needs a file system that stores both in that order.
     pub(super) fn placement(
         &self,
         row: &Placed,
@@ -146,8 +165,8 @@ impl Engine {
         };
         let Some(now) = self.index.record(base.id)?.map(FileState::from) else { return Ok(false) };
         let states = self.index.ended_under(now.parent, &now.name, span.since, STATES_MAX)?;
-        Ok(states.iter().any(|(file, it)| {
-            *file == base.id && it.made == now.made && it.attributes == now.attributes
+        Ok(states.iter().any(|(file, state)| {
+            *file == base.id && state.made == now.made && state.attributes == now.attributes
         }))
     }
 
@@ -162,6 +181,7 @@ impl Engine {
             let Some(row) = self.row(directory)? else { break };
             directory = row.parent;
         }
+        // The earliest time makes a missing file count as damage: it is restored, and not deleted on all nodes.
         Ok(Time::default())
     }
 }

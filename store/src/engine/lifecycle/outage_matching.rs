@@ -1,9 +1,14 @@
 //! Recognises the entries that this node had from the log before a power outage, whatever became of their rows.
 //!
+//! An outage can undo renames and deletions that the daemon made, and can lose its rows. What is left would pass for a
+//! user's work, and bring old names and versions back on all nodes.
+//!
 //! An entry whose name and modification time the log had since the last checkpoint, and that has not changed since the
 //! outage, is that state of the log. A directory has no such time, so its entries decide. The row becomes
 //! [superseded](crate::placed::RowState::Superseded): it is moved, replaced or removed, and never sent. Bytes play no
 //! part, since the outage may have torn them.
+//!
+//! Former names come from the *exact past*, the index's record of each state that a file has had.
 
 use std::collections::BTreeSet;
 
@@ -34,23 +39,23 @@ const WITNESSES_MAX: usize = 64;
 /// The entries of the log that a power outage may have undone on this disk.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OutageSpan {
-    /// The last one before them.
+    /// The last log entry before them: a checkpoint has synced its files.
     pub(super) since: Index,
-    /// The last one of them.
+    /// The last one of them. Later entries came after the outage, so they cannot have left anything here.
     pub(super) over: Index,
     pub(super) times: OutageTimes,
 }
 
 impl OutageSpan {
-    /// Whether an entry may have come to its name before the outage. New entries in a directory say nothing about that.
+    /// Whether the daemon may have put an entry of the disk at its name before the outage.
     fn covers(&self, stat: &Stat, placement: Placement) -> bool {
+        // A new entry in a directory sets both of its times, and says nothing about when the directory got its name.
+        // Then its birth time has to do, if the file system has one.
         let has_new_entries = stat.kind == Kind::Directory
             && stat.ctime == stat.mtime
             && stat.btime != Time::default();
-        !self.times.is_born_later(stat.btime)
-            && self
-                .times
-                .may_be_daemons(if has_new_entries { stat.btime } else { stat.ctime }, placement)
+        let arrived = if has_new_entries { stat.btime } else { stat.ctime };
+        !self.times.is_born_later(stat.btime) && self.times.may_be_daemons(arrived, placement)
     }
 }
 
@@ -63,7 +68,7 @@ pub(super) struct LoggedFile {
 }
 
 impl LoggedFile {
-    /// Whether an outage can have left an entry of it. An outage makes no file longer.
+    /// Whether an entry of the disk may be what an outage has left of this state. An outage makes no file longer.
     pub(super) fn explains(&self, seen: &Seen) -> bool {
         let has_time = seen.attributes().mtime == self.attributes.mtime;
         seen.has_kind_of(&self.body)
@@ -90,16 +95,20 @@ impl Engine {
             place: self.place_of(row)?,
         };
         let agreed = self.agreed(file)?.map(|agreed| agreed.view);
-        if agreed.as_ref().is_some_and(|it| it.body != view.body) && self.is_only_copy_lost(file)? {
+        let has_newer_body = agreed.as_ref().is_some_and(|agreed| agreed.body != view.body);
+        if has_newer_body && self.is_only_copy_lost(file)? {
+            // No node has the bytes that would replace this file, so it stays and counts as the next version.
             return Ok(());
         }
         let is_outdated = agreed.as_ref() != Some(&view);
         let file = match &row.base {
             Some(base) => base.id,
             None if self.may_stand_for(file, id)? => file,
+            // Only one row can stand for a file. This entry is a leftover, and is removed like a deleted file.
             None => deleted_id(id),
         };
         if view.body == Body::Directory {
+            // It gets the modification time that the log has for it.
             self.directory_joined(id);
         }
         row.base = Some(Base::superseded(file, view));
@@ -108,17 +117,19 @@ impl Engine {
         self.lifecycle.recovered += u64::from(is_outdated);
         self.inbound.unplaced.insert(file);
         if is_outdated && is_ignore_file(&row.name) {
+            // The ignore file is about to be replaced or removed. The files that it ignores must not be sent because of
+            // that.
             self.keep_rules_in(row.parent)?;
         }
         Ok(())
     }
 
-    /// Remembers the inodes at and below a row that is given up. They may be where the scan could not look, under names
-    /// that the exact past does not have.
+    /// Remembers which files of the log the inodes at and below a row were, before the row is given up. They may turn
+    /// up where the scan could not look, under names that the exact past does not have.
     pub(super) fn note_unfound(&mut self, top: LocalId) -> Result<(), Fatal> {
-        for id in
-            self.rows().below(top, usize::MAX / 2)?.unwrap_or_default().into_iter().chain([top])
-        {
+        let below = self.rows().below(top, usize::MAX / 2)?.unwrap_or_default();
+        for id in below.into_iter().chain([top]) {
+            // Inode numbers are reused, so a number without a birth time identifies no file.
             if let Some((stat, file)) = self.seen_stat(id)?.zip(self.file_of(id)?)
                 && stat.btime != Time::default()
             {
@@ -128,7 +139,8 @@ impl Engine {
         Ok(())
     }
 
-    /// That state; `None` if a user made the entry, or its base explains it already.
+    /// The state of the log that an outage has left at the name of a row. `None` if a user made the entry, or the row's
+    /// base explains it already.
     fn state_left_by_outage(
         &mut self,
         id: LocalId,
@@ -137,6 +149,7 @@ impl Engine {
         let (Some(span), Some(seen)) = (self.lifecycle.outage_span, &row.seen) else {
             return Ok(None);
         };
+        // Names in quarantine are not those of the log; `is_left_by_outage` judges those files.
         if row.parent == LocalId::QUARANTINE || !span.covers(&seen.stat, Placement::Unknown) {
             return Ok(None);
         }
@@ -144,37 +157,52 @@ impl Engine {
             let is_as_base = base.view.place == self.place_of(row)?
                 && seen.has_kind_of(&base.view.body)
                 && seen.attributes().mtime == base.view.attributes.mtime;
-            // Commits in a write-ahead log leave the time of their database alone.
-            if is_as_base
-                || !span.covers(&seen.stat, self.placement(row, self.agreed(base.id)?.as_ref())?)
-                || self.open_database(row).may_exist()
-            {
+            if is_as_base {
+                return Ok(None);
+            }
+            // If the row proves that the daemon had finished with this file, a later change is a user's.
+            let placement = self.placement(row, self.agreed(base.id)?.as_ref())?;
+            if !span.covers(&seen.stat, placement) {
+                return Ok(None);
+            }
+            // Commits in a write-ahead log leave the time of their database alone. It would pass for an old version,
+            // and be replaced with those commits unsent.
+            if self.open_database(row).may_exist() {
                 return Ok(None);
             }
         }
         let Some(parent) = self.file_of(row.parent)? else { return Ok(None) };
+        // The usual case: the directory of the row had this file under this name.
         let mut states = self.states_at(span, parent, &row.name)?;
         if !row.is_seen_directory()
             && let Some(state) = self.explaining(&states, seen)?
         {
             return Ok(Some(state));
         }
-        for other in self.directories_at(span, row.parent)?.into_iter().filter(|it| *it != parent) {
+        // Other directories of the log may have had the same path, and the one on the disk may be any of them.
+        for other in
+            self.directories_at(span, row.parent)?.into_iter().filter(|other| *other != parent)
+        {
             states.extend(self.states_at(span, other, &row.name)?);
         }
+        // If the exact past does not reach back to the checkpoint, the history still has the replaced and deleted
+        // versions.
         if let Some(path) = self.path_of_row(id)?
             && self.index.check_exact(span.since).is_err()
         {
             states.extend(self.versions_in(span, &HistoryFilter::Path(&path))?);
         }
+        // Under a name that the log does not know, the inode may tell the file, or the temporary name that the daemon
+        // gave it during a move.
         let by_inode = self.lifecycle.unfound.get(&(seen.stat.ino, seen.stat.btime)).copied();
         states.extend(self.present_state(by_inode.or_else(|| file_of_temporary(&row.name)))?);
         if row.is_seen_directory() {
-            states.retain(|it| it.explains(seen));
+            states.retain(|state| state.explains(seen));
             return self.likeliest_directory(span, id, states);
         }
-        // A rename is placed before the content that came with it.
-        let mut files: Vec<_> = states.iter().rev().map(|it| it.file).collect();
+        // A rename is placed before the content that came with it, so a file may have its new name and an older
+        // version.
+        let mut files: Vec<_> = states.iter().rev().map(|state| state.file).collect();
         files.dedup();
         for file in files.into_iter().take(HOLDERS_MAX) {
             states.extend(self.versions_in(span, &HistoryFilter::File(file))?);
@@ -185,7 +213,7 @@ impl Engine {
     /// The first state that explains an entry. A file that is still in the log and has no row is preferred, since its
     /// bytes need not be fetched again.
     fn explaining(&self, states: &[LoggedFile], seen: &Seen) -> Result<Option<LoggedFile>, Fatal> {
-        let mut fitting = states.iter().filter(|it| it.explains(seen));
+        let mut fitting = states.iter().filter(|state| state.explains(seen));
         for state in fitting.clone() {
             if self.row_of(state.file)?.is_none() && self.index.record(state.file)?.is_some() {
                 return Ok(Some(state.clone()));
@@ -194,8 +222,8 @@ impl Engine {
         Ok(fitting.next().cloned())
     }
 
-    /// The directory that had the most entries of the row `id`. One that has left this name must have had some, if
-    /// there are any.
+    /// Which of the directories in `states` the row `id` is: the one that had the most of its entries. Among equals,
+    /// one that the log has at this place is preferred, and then one that has no row.
     fn likeliest_directory(
         &self,
         span: OutageSpan,
@@ -203,40 +231,46 @@ impl Engine {
         states: Vec<LoggedFile>,
     ) -> Result<Option<LoggedFile>, Fatal> {
         let Some(row) = self.row(id)? else { return Ok(None) };
-        if let Some(base) = row.base.as_ref().filter(|it| it.view.body == Body::Directory) {
-            return Ok(states.into_iter().find(|it| it.file == base.id));
+        // A row that survived knows its directory.
+        if let Some(base) = row.base.as_ref().filter(|base| base.view.body == Body::Directory) {
+            return Ok(states.into_iter().find(|state| state.file == base.id));
         }
         let mut entries = Vec::new();
         for (name, child) in self.tables()?.children(id, None, WITNESSES_MAX)? {
             let seen = self.row(child)?.and_then(|row| row.seen);
-            entries.extend(
-                seen.filter(|it| span.covers(&it.stat, Placement::Unknown))
-                    .map(|seen| (name, seen)),
-            );
+            // What a user has made since the outage says nothing about the directory.
+            if let Some(seen) = seen
+                && span.covers(&seen.stat, Placement::Unknown)
+            {
+                entries.push((name, seen));
+            }
         }
         let place = self.place_of(&row)?;
         let mut best = None;
         for state in states.into_iter().rev().take(HOLDERS_MAX) {
             let mut known = 0_usize;
             for (name, seen) in &entries {
-                known += usize::from(
-                    self.states_at(span, state.file, name)?.iter().any(|it| it.explains(seen)),
-                );
+                let logged = self.states_at(span, state.file, name)?;
+                known += usize::from(logged.iter().any(|entry| entry.explains(seen)));
             }
             let is_free = self.row_of(state.file)?.is_none();
             let is_here = is_free
-                && self.index.record(state.file)?.is_some_and(|it| place_in_log(&it) == place);
+                && self
+                    .index
+                    .record(state.file)?
+                    .is_some_and(|record| place_in_log(&record) == place);
             let rank = (known, is_here, is_free);
-            if (known > 0 || is_here || entries.is_empty())
-                && best.as_ref().is_none_or(|(most, _)| rank >= *most)
-            {
+            // A directory that has left this name, and had none of the entries, is not this one: a user made this one.
+            let is_plausible = known > 0 || is_here || entries.is_empty();
+            if is_plausible && best.as_ref().is_none_or(|(most, _)| rank >= *most) {
                 best = Some((rank, state));
             }
         }
         Ok(best.map(|(_, state)| state))
     }
 
-    /// Whether the row `id` may stand for a file: no other does, and no new entry has the file's present path.
+    /// Whether the row `id` may stand for a file: no other row does, and no entry without a base has the file's present
+    /// path. Such an entry is where the file belongs, so it has the better claim.
     fn may_stand_for(&self, file: FileId, id: LocalId) -> Result<bool, Fatal> {
         if self.row_of(file)?.is_some() {
             return Ok(false);
@@ -261,7 +295,9 @@ impl Engine {
         for row in rows.into_iter().rev() {
             for above in std::mem::take(&mut found).into_iter().take(HOLDERS_MAX) {
                 let states = self.states_at(span, above, &row.name)?.into_iter();
-                found.extend(states.filter(|it| it.body == Body::Directory).map(|it| it.file));
+                found.extend(
+                    states.filter(|state| state.body == Body::Directory).map(|state| state.file),
+                );
             }
             found.extend(row.base.map(|base| base.id));
         }
@@ -279,18 +315,25 @@ impl Engine {
         if let Some(file) = self.index.lookup(directory, name)? {
             states.extend(self.index.record(file)?.map(|record| (file, record.into())));
         }
-        let in_span = states.into_iter().rev().filter(|(_, it)| it.named.max(it.made) <= span.over);
+        // A state that got its name or its content after the outage was never on this disk.
+        let in_span =
+            states.into_iter().rev().filter(|(_, state)| state.named.max(state.made) <= span.over);
         Ok(in_span
-            .map(|(file, it)| LoggedFile { file, body: it.body, attributes: it.attributes })
+            .map(|(file, state)| LoggedFile {
+                file,
+                body: state.body,
+                attributes: state.attributes,
+            })
             .collect())
     }
 
+    /// The state that a file has in the log now.
     pub(super) fn present_state(&self, file: Option<FileId>) -> Result<Option<LoggedFile>, Fatal> {
         let Some(file) = file else { return Ok(None) };
-        Ok(self.index.record(file)?.map(|it| LoggedFile {
+        Ok(self.index.record(file)?.map(|record| LoggedFile {
             file,
-            body: it.body,
-            attributes: it.attributes,
+            body: record.body,
+            attributes: record.attributes,
         }))
     }
 
@@ -301,9 +344,9 @@ impl Engine {
         filter: &HistoryFilter<'_>,
     ) -> Result<Vec<LoggedFile>, Fatal> {
         let versions = self.index.newest_history(filter, VERSIONS_MAX)?.into_iter();
-        let in_span = versions.filter(|it| it.key.index > span.since && it.made <= span.over);
+        let in_span = versions.filter(|old| old.key.index > span.since && old.made <= span.over);
         Ok(in_span
-            .map(|it| LoggedFile { file: it.file, body: it.body, attributes: it.attributes })
+            .map(|old| LoggedFile { file: old.file, body: old.body, attributes: old.attributes })
             .collect())
     }
 }

@@ -1,4 +1,8 @@
-//! What a power outage leaves in quarantine: entries without their rows, and rows without their entries.
+//! Sorts out what a power outage leaves in quarantine: entries without their rows, and rows without their entries.
+//!
+//! Quarantine is a directory beside the folder. It has *evicted* entries, whose names another file needed, and
+//! *displaced* files: replaced or deleted versions that may still get an edit. A move there and the row that records it
+//! reach the disk separately, so an outage can keep either one alone.
 
 use pickbox_fs::Found;
 use pickbox_raft_core::ids::Index;
@@ -16,16 +20,18 @@ use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
 
 impl Engine {
-    /// Gives an evicted directory its row again, and returns whether the name is that of one. It would return to the
-    /// folder as a user's otherwise, and its entries would count as deleted.
+    /// Gives an evicted directory its row again after an outage, and returns whether the name is that of one. It would
+    /// return to the folder as a user's otherwise, and its entries would count as deleted.
     pub(super) fn reclaim_evicted(&mut self, name: &Name) -> Result<bool, Fatal> {
         let (Some(_), Some(file)) = (&self.lifecycle.outage, former_file(name)) else {
             return Ok(false);
         };
         let found = self.disk.quarantine.look(name).known()?;
+        // The caller gives rows to all other entries.
         let Some(stat) = found.filter(|stat| stat.kind == Kind::Directory) else {
             return Ok(false);
         };
+        // The row is from before the move. Moving that row keeps the rows below it.
         if let Some(id) = self.tables()?.of_inode(stat.ino)?
             && let Some(row) = self.row(id)?
             && row.base.is_some()
@@ -33,9 +39,11 @@ impl Engine {
         {
             return self.set_aside(id, row, name.clone()).map(|()| true);
         }
+        // Another entry stands for that directory of the log, and only one can.
         if self.row_of(file)?.is_some() {
             return Ok(false);
         }
+        // The row is lost too. A superseded base makes the directory the log's to move or remove, and never sent.
         let id = self.rows.new_id();
         let seen = self.seen(stat, None, None);
         let place = Place { parent: None, name: name.clone() };
@@ -59,6 +67,7 @@ impl Engine {
         while let Some(page) = self.next_children(LocalId::QUARANTINE, &mut after)? {
             for (name, id) in page {
                 if self.disk.quarantine.look(&name) == Found::Absent {
+                    // The scan recognises them by their inodes.
                     self.note_unfound(id)?;
                     self.drop_rows_from(id)?;
                 }
@@ -67,8 +76,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Whether a displaced file is a former version whose move into the history a power outage has undone, whole or torn.
-    /// As an edit, it would replace the current version on all nodes.
+    /// Whether a displaced file is a former version whose move into the history a power outage has undone, whole or
+    /// torn. As an edit, it would replace the current version on all nodes. `now` is its present `stat`.
     pub(in crate::engine) fn is_left_by_outage(
         &self,
         row: &Placed,
@@ -77,26 +86,31 @@ impl Engine {
         let (Some(span), Some(seen)) = (self.lifecycle.outage_span, &row.seen) else {
             return Ok(false);
         };
-        let Some(file) = row.base.as_ref().map(|it| it.id).or_else(|| former_file(&row.name))
+        let Some(file) = row.base.as_ref().map(|base| base.id).or_else(|| former_file(&row.name))
         else {
             return Ok(false);
         };
-        if !row.is_displaced()
-            || span.times.is_written_since(&now)
-            || !matches!(now.kind, Kind::File | Kind::Symlink)
-        {
+        // An evicted entry still stands for its file, and directories have no versions in the history.
+        if !row.is_displaced() || !matches!(now.kind, Kind::File | Kind::Symlink) {
+            return Ok(false);
+        }
+        // What was written after the outage is an edit, even with the time of a version.
+        if span.times.is_written_since(&now) {
             return Ok(false);
         }
         let seen = seen.clone().with_stat(now);
         // It may have left the folder before the last checkpoint.
         let span = OutageSpan { since: Index::ZERO, ..span };
         let mut states = self.versions_in(span, &HistoryFilter::File(file))?;
-        if self.index.record(file)?.is_some_and(|it| it.made() <= span.over) {
+        // The current version counts too, unless it was made after the outage.
+        if self.index.record(file)?.is_some_and(|record| record.made() <= span.over) {
             states.extend(self.present_state(Some(file))?);
         }
+        // Empty or known bytes from before the outage hold nothing that could be lost.
         let is_known =
-            now.size == 0 || states.iter().any(|it| Some(&it.body) == seen.body.as_ref());
-        Ok(is_known && span.times.may_be_daemons(now.mtime, Placement::Unknown)
-            || states.iter().any(|it| it.explains(&seen)))
+            now.size == 0 || states.iter().any(|state| Some(&state.body) == seen.body.as_ref());
+        let has_nothing_new = is_known && span.times.may_be_daemons(now.mtime, Placement::Unknown);
+        // Other bytes are a torn version if they have its time, and are no longer than it.
+        Ok(has_nothing_new || states.iter().any(|state| state.explains(&seen)))
     }
 }

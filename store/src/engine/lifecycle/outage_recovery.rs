@@ -5,6 +5,9 @@
 //! checkpoint are *suspect*. If one differs from the agreed version, and that is no user's edit (see `outage_verdict`), the
 //! agreed version is placed again, and the damaged file goes to the history. The power outage is stored in the index until
 //! no file is suspect, so that a kill or another power outage during the repair does no harm.
+//!
+//! The *floor* is the log entry up to which the last checkpoint has synced all files. In the stored keys, `cut` means
+//! an outage, and `mark` holds the identity of the mount while a run is under way, or `clean` after a clean stop.
 
 use pickbox_raft_core::ids::{Incarnation, Index};
 use pickbox_types::reconcile::Base;
@@ -22,7 +25,7 @@ use crate::placed::{LocalId, Placed, RowState};
 
 /// The row of the engine's table with the run that detected the last power outage.
 const OUTAGE_NOTICED_BY: &str = "cut-noticed-by";
-/// The row with the entry that opened that run.
+/// The row with the entry that opened the run which detected the outage. Later entries cannot have left damage.
 const OUTAGE_OVER: &str = "cut-over";
 /// The row with the last entry that the disk was known to show before the outage.
 const OUTAGE_FLOOR: &str = "cut-floor";
@@ -40,6 +43,8 @@ impl Engine {
             // The last run was killed. What it placed is in the page cache, and only that run knew which files those are.
             self.lifecycle.unsynced.insert_all();
         } else if mark.is_some_and(|mark| mark != b"clean") {
+            // The mount is another one, and the stop was not clean. If an earlier outage is still being repaired, its
+            // suspects stay suspect, so the lower floor counts.
             let time = wall_time(&self.disk.folder);
             let floor = self.lifecycle.checkpoint.floor.index;
             let first = self.outage_floor()?.map_or(floor, |earlier| earlier.min(floor));
@@ -51,6 +56,7 @@ impl Engine {
             self.note_outage(Outage { since, time, left })?;
             let run = self.incarnation.get().to_be_bytes();
             self.set_meta(OUTAGE_NOTICED_BY, &run)?;
+            // The end is known only when the log has opened this run.
             self.drop_meta(OUTAGE_OVER)?;
             self.note_last_write()?;
         }
@@ -62,7 +68,8 @@ impl Engine {
         self.set_meta("mark", now.as_bytes())
     }
 
-    /// The folder is adopted, which covers any damage of a power outage. No checkpoint vouches for its files.
+    /// Forgets all outages, because the folder is adopted: each file is compared with the log, which covers any damage.
+    /// No checkpoint vouches for these files, so the next one syncs them all.
     pub(super) fn forget_outages(&mut self) -> Result<(), Fatal> {
         self.lifecycle.unsynced.insert_all();
         ["mark", "cut", "floor"].into_iter().try_for_each(|row| self.drop_meta(row))
@@ -102,6 +109,7 @@ impl Engine {
             let Some(base) = self.row(id)?.and_then(|row| row.base) else { continue };
             // The log may have deleted such a file. Torn, it would come back as an edit.
             let is_young = base.version.counters().any(|(_, made)| floor < made && made <= over);
+            // A superseded base has no entry that would tell its age.
             if is_young || base.is_superseded() {
                 self.mark_suspect(base.id)?;
             } else if self.index.record(base.id)?.is_none() {
@@ -115,6 +123,8 @@ impl Engine {
             let Some((last, _)) = page.last() else { return Ok(()) };
             after = Some(*last);
             for (id, record) in page {
+                // Its last change is synced, or it is the folder itself, or it was created after the outage. A user's
+                // change of such a file must not be undone as damage.
                 if record.changed <= floor || id == FileId::ROOT || id.index > over {
                     continue;
                 }
@@ -137,7 +147,8 @@ impl Engine {
             .and_then(|outage| outage.since)))
     }
 
-    /// An entry that was stored for the open outage. Older releases store a later outage without replacing it.
+    /// The log position that a row of the engine's table stores for the open outage. Older releases store a later
+    /// outage without replacing that row, so it counts only if it has the time of this outage.
     fn outage_entry(&self, row: &str) -> Result<Option<Index>, Fatal> {
         let stored = self.meta(row)?.and_then(|bytes| postcard::from_bytes(&bytes).ok());
         let known = stored.filter(|(_, time)| {
@@ -150,6 +161,8 @@ impl Engine {
         self.set_meta(row, &postcard::to_allocvec(&(index, time)).map_err(|_| Fatal::Encode)?)
     }
 
+    /// Makes a file suspect. Its row forgets the content, so that the file is read again although its times are
+    /// unchanged.
     pub(super) fn mark_suspect(&mut self, id: FileId) -> Result<(), Fatal> {
         if !self.lifecycle.suspects.insert(id) {
             return Ok(());
@@ -165,21 +178,26 @@ impl Engine {
             row.base = row.base.map(|base| Base::superseded(id, base.view));
         }
         self.set_row(local, Some(&row))?;
+        // In the directory of a service that is sent in cuts, the next cut compares the file. Elsewhere it is judged
+        // when the first scan has ended.
         if !self.divert_row(local, &row)? {
             self.awaits_scan(local, &row)?;
         }
         Ok(())
     }
 
-    /// The file of the log that a row was before a power outage damaged it; `None` if the row is an edit.
+    /// Judges a row that is about to be proposed, which ends the suspicion. Returns the file of the log that the row
+    /// was before a power outage damaged it; `None` if the row is an edit.
     pub(in crate::engine) fn suspect(&mut self, row: &Placed) -> Result<Option<FileId>, Fatal> {
         let file = match &row.base {
             Some(base) => Some(base.id),
             None => self.file_at_same_place(row)?,
         };
         let Some(file) = file else { return Ok(None) };
+        // Without a sound copy there is nothing to restore. A database that this host writes is recovered by SQLite, and
+        // may have commits that the log lacks.
         if self.is_only_copy_lost(file)?
-            || self.lifecycle.suspects.contains(&file) && self.is_own_database(row)
+            || (self.lifecycle.suspects.contains(&file) && self.is_own_database(row))
         {
             self.lifecycle.suspects.remove(&file);
             return Ok(None);
@@ -187,6 +205,8 @@ impl Engine {
         if self.lifecycle.suspects.remove(&file) {
             return Ok((!self.is_edit_despite_outage(row, file)?).then_some(file));
         }
+        // A file that was empty before this start is suspect too, however old its version: a program's save may have
+        // lost its bytes. As an edit, it would empty the file on all nodes.
         let (Some(outage), Some(seen)) = (self.lifecycle.outage_time, &row.seen) else {
             return Ok(None);
         };
@@ -204,7 +224,8 @@ impl Engine {
         if self.lifecycle.outage.is_none() || !self.peers().is_empty() {
             return Ok(false);
         }
-        let Some(Body::File { content, size }) = self.index.record(file)?.map(|it| it.body) else {
+        let Some(Body::File { content, size }) = self.index.record(file)?.map(|record| record.body)
+        else {
             return Ok(false);
         };
         let is_at_hand = size == 0
@@ -214,7 +235,8 @@ impl Engine {
         Ok(!is_at_hand)
     }
 
-    /// What the log has at the place of a file or symlink that has no base, and the time of no version.
+    /// The file that the log has at the place of a row without a base, if no other row stands for it. The outage may
+    /// have lost the row that connected them.
     fn file_at_same_place(&self, row: &Placed) -> Result<Option<FileId>, Fatal> {
         let (Some(outage), Some(seen)) = (&self.lifecycle.outage, &row.seen) else {
             return Ok(None);
@@ -223,7 +245,9 @@ impl Engine {
         let Some(file) = self.index.lookup(parent, &row.name)? else { return Ok(None) };
         let fits = match (seen.stat.kind, self.index.record(file)?.map(|record| record.body)) {
             (Kind::File, _) => true,
+            // A symlink that was made after the outage was noticed is a user's.
             (Kind::Symlink, Some(Body::Symlink { .. })) => was_there(&seen.stat, outage.time),
+            // Directories are recognised by their entries, in `outage_matching`.
             _ => false,
         };
         Ok((fits && self.row_of(file)?.is_none()).then_some(file))
@@ -236,6 +260,8 @@ impl Engine {
         }
         let ids: Vec<_> = self.lifecycle.suspects.iter().copied().collect();
         for id in ids {
+            // A file that is not here is placed anew anyway, and an ignored one is never compared. Neither would be
+            // judged, so they would keep the outage open for ever.
             if !self.exists_on_disk(id)? || self.is_asleep(id)? {
                 self.lifecycle.suspects.remove(&id);
             }
@@ -248,7 +274,8 @@ impl Engine {
         row.base.as_ref().is_some_and(|base| self.lifecycle.suspects.contains(&base.id))
     }
 
-    /// Judges a suspect directory that the log has deleted. Another directory may take it over, and its attributes are no edit of that.
+    /// Takes a suspect directory that the log has deleted for damage. Another directory of the log may take it over,
+    /// and its old attributes must not count as an edit of that one.
     pub(in crate::engine) fn give_up_suspect(
         &mut self,
         id: LocalId,
@@ -276,12 +303,13 @@ impl Engine {
         row: Placed,
         file: FileId,
     ) -> Result<(), Fatal> {
-        // An intact file may have lost only its row.
+        // An intact file may have lost only its row. It does not count in the status as recovered.
         let agreed = self.agreed(file)?.map(|agreed| agreed.view);
         let is_intact = agreed.is_some() && self.actual(&row)?.known() == agreed;
         self.lifecycle.recovered += u64::from(!is_intact);
         if row.seen.is_none() && self.is_renamed_since_floor(file)? {
-            // It may be where the scan could not look, so nobody has deleted its entries.
+            // The outage may have undone the rename, and left it where the scan could not look. The rows below it are
+            // dropped, or their files would count as deleted.
             self.drop_rows_from(id)?;
         }
         self.place_anew(id, row, file)
@@ -292,7 +320,7 @@ impl Engine {
         Ok(both.is_some_and(|(record, floor)| record.named > floor))
     }
 
-    /// Has the agreed version of `file` placed over a damaged file, which goes to the history.
+    /// Queues the agreed version of `file` for placing over a damaged file, which goes to the history.
     pub(in crate::engine) fn place_anew(
         &mut self,
         id: LocalId,
@@ -300,8 +328,10 @@ impl Engine {
         file: FileId,
     ) -> Result<(), Fatal> {
         match self.actual(&row)? {
+            // Without a row, the file is missing here and not deleted by a user.
             Actual::Gone | Actual::Unread => self.set_row(id, None)?,
             Actual::Known(view) => {
+                // With its present state as its base it is no edit, and any version of the log is newer.
                 row.base = Some(Base::superseded(file, view));
                 self.set_row(id, Some(&row))?;
             }
@@ -316,6 +346,7 @@ impl Engine {
         Ok(self.meta("cut")?.and_then(|bytes| postcard::from_bytes(&bytes).ok()))
     }
 
+    /// Stores an open outage; durable with the next checkpoint.
     pub(in crate::engine) fn note_outage(&mut self, outage: Outage) -> Result<(), Fatal> {
         let bytes = postcard::to_allocvec(&outage).map_err(|_| Fatal::Encode)?;
         self.lifecycle.outage = Some(outage);

@@ -4,6 +4,9 @@
 //! the scan only records: a row follows its inode, and one that is not found stays missing. Then each row that differs
 //! is [matched](super::outage_matching) and compared. What could not be read is judged when it is found, and keeps the outage
 //! open until then.
+//!
+//! A *suspect* is a file that the outage may have damaged. While the outage is open, a suspect that differs from the
+//! log is restored, unless the difference is provably a user's.
 
 use pickbox_fs::Found;
 use pickbox_raft_core::ids::Index;
@@ -35,11 +38,14 @@ impl Engine {
         self.lifecycle.outage_span =
             self.outage_floor()?.map(|since| OutageSpan { since, over, times });
         self.forget_undone_evictions()?;
+        // `left` has the suspects that an earlier run stored, and `since` the entry after which all changes are
+        // suspect.
         left.into_iter().try_for_each(|id| self.mark_suspect(id))?;
         since.map_or(Ok(()), |since| self.find_suspects(since))
     }
 
-    /// Leaves a row to the end of the scan unless it is as it was, and returns whether it has to wait.
+    /// Leaves a row to the end of the scan, and returns whether it has to wait. Only a row that equals its base, and
+    /// whose file is still in the log, is compared at once.
     pub(in crate::engine) fn awaits_scan(
         &mut self,
         id: LocalId,
@@ -49,15 +55,17 @@ impl Engine {
             return Ok(false);
         }
         let both = self.actual(row)?.known().zip(row.base.as_ref());
-        let waits =
-            both.is_none_or(|(actual, base)| actual != base.view) || !self.is_logged(row)?;
+        let may_differ = both.is_none_or(|(actual, base)| actual != base.view);
+        let waits = may_differ || !self.is_logged(row)?;
         if waits {
+            // The look has no deadline: `judge_after_outage` takes the row up.
             self.pending.await_look(id, Look { delays_adoption: true, ..Look::until(u64::MAX) });
         }
         Ok(waits)
     }
 
-    /// Takes in the hint of a name that is gone. The daemon removes nothing during the scan, so an event is a user's.
+    /// Takes in the hint of a name that is gone. The daemon removes nothing during the scan, so such an event is a
+    /// user's deletion, unless it is half of a rename (`PAIRED`). The file is no suspect then, or it would be restored.
     pub(in crate::engine) fn note_deleted_in_scan(
         &mut self,
         parent: LocalId,
@@ -78,6 +86,7 @@ impl Engine {
     pub(super) fn judge_after_outage(&mut self) -> Result<(), Fatal> {
         // What is damaged may be of any entry, so no wait passes it.
         self.inbound.unplaced.begin(Index::ZERO);
+        // Rows that lost their names before this run, and that the scan has not found, are missing too.
         self.recheck_unnamed_rows()?;
         let mut rows = Vec::new();
         for id in self.pending.ids() {
@@ -92,13 +101,15 @@ impl Engine {
                 && (self.pending.is_missing(id) || self.is_suspect_directory(&row))
                 && self.look_for(&row) == Found::Absent
             {
+                // The outage may have moved it to where the scan could not look. Its inodes identify it there.
                 if self.is_suspect_directory(&row) {
                     self.note_unfound(id)?;
                 }
                 self.vanished(id)?;
             }
         }
-        // An ignore file that is matched may pin the entries beside it, so all are matched before any is read or sent.
+        // An ignore file that is matched may *pin* the entries beside it, that is, keep them on this host when its
+        // rules go. So all rows are matched before any is read or sent.
         for &(_, id) in &rows {
             if let Some(mut row) = self.row(id)? {
                 self.match_after_outage(id, &mut row)?;
@@ -120,6 +131,7 @@ impl Engine {
     pub(super) fn has_scanned_all(&mut self) -> Result<bool, Fatal> {
         let is_hindered = self.has_unreached_entries()?;
         if std::mem::replace(&mut self.lifecycle.has_unscanned, is_hindered) && !is_hindered {
+            // This is the walk that otherwise makes up for lost events.
             self.sightings.after_loss = Walk::Asked;
             self.ask_rescan(LocalId::ROOT)?;
         }
@@ -128,8 +140,10 @@ impl Engine {
             && !self.deletions.held.is_walking())
     }
 
-    /// Whether a directory is in quarantine, or a path that the log has or had could not be examined.
+    /// Whether the outage may have left entries that no walk has seen. The outage stays open then, or they would pass
+    /// for a user's when they are found.
     fn has_unreached_entries(&self) -> Result<bool, Fatal> {
+        // The walk covers only the folder, so it misses the entries of a directory in quarantine.
         for id in self.pending.quarantined() {
             if self.is_directory(id)? {
                 return Ok(true);
@@ -137,12 +151,15 @@ impl Engine {
         }
         for (path, why) in self.sightings.left_out.iter() {
             let is_unknown = match why {
+                // Anything may be in a directory that cannot be listed.
                 LeftOut::Unlisted(_) => true,
+                // If it has a row, it is known, and is judged as a suspect.
                 LeftOut::Unreadable(_) | LeftOut::Attributes(_) => {
                     self.resolve_local(path)?.is_none()
                 }
                 _ => false,
             };
+            // The daemon cannot have put anything at a path that the log never had.
             if is_unknown && !self.index.ever_at(path)?.is_empty() {
                 return Ok(true);
             }

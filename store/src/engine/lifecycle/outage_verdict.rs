@@ -1,9 +1,15 @@
-//! Tells the damage of a power outage from what a user did before the daemon started again.
+//! Tells the damage of a power outage from what a user did before the daemon started again. Damage is replaced by the
+//! log's version, and an edit is sent to all nodes.
 //!
-//! An outage only loses changes. It leaves an earlier state of a file, the file that had the name before, or a file that has
-//! the time of a version and not all of its bytes. It never gives a file a new modification time, nor a change time after the outage. The time of the outage is
-//! unknown, but the daemon writes its journal around each change of the folder: changes after the last write are a
-//! user's, apart from the one step that was under way.
+//! An outage only loses changes. It leaves an earlier state of a file, the file that had the name before, or a file
+//! that has the time of a version and not all of its bytes. It never gives a file a new modification time, nor a change
+//! time after the outage.
+//!
+//! The time of the outage is unknown, but the daemon writes its journal around each change of the folder. So changes
+//! after the last write are a user's, apart from the one step that was under way. The journal is not synced, though:
+//! the disk may have lost its last writes, and kept changes of the folder that came after them.
+//!
+//! A file system that is mounted again after an unclean stop counts as an outage too. Then there is no reboot to go by.
 
 use pickbox_types::stat::Stat;
 use pickbox_types::time::Time;
@@ -16,9 +22,9 @@ const LAST_STEP_SECS: i64 = 2;
 pub(super) struct OutageTimes {
     /// When the run before the outage last wrote its journal, as far as that reached the disk.
     pub(super) last_write: Time,
-    /// When a start noticed the outage.
+    /// When a start of the daemon noticed the outage.
     pub(super) detected: Time,
-    /// When this host booted.
+    /// When this host last booted, which may be before the outage; `None` if that is unknown.
     pub(super) boot: Option<Time>,
     /// Whether the journal and the folder are on one file system that stores changes in order.
     pub(super) is_ordered: bool,
@@ -29,23 +35,26 @@ pub(super) struct OutageTimes {
 pub(super) enum Difference {
     /// A file or symlink has other bytes, and a modification time that no version of it had.
     NewContent,
-    /// It has other bytes, and the time of a version.
+    /// A file or symlink has other bytes, and the modification time of a version.
     ContentWithOldTime,
-    /// It is empty, and has this modification time, which no version of it had.
+    /// A file is empty, and has this modification time, which no version of it had.
     Emptied(Time),
-    /// It is empty, and has the time of a version.
+    /// A file is empty, and has the modification time of a version.
     EmptyWithOldTime,
     /// A file or symlink has another name, mode, owner or time.
     Metadata,
-    /// It is gone, or it is a directory. The change time is that of a directory, which any of its entries moves.
+    /// The entry is gone, or it is a directory. Only the change time of a directory is at hand, which any of its
+    /// entries moves.
     Entry,
 }
 
 /// Whether the agreed version of a file had reached the disk before the outage, apart from its bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Placement {
-    /// Its row says so, and the file system stores changes in order: the row cannot have survived alone.
+    /// The journal has the row of that version, and the file system stores changes in order. So the placing, which came
+    /// before the row, survived too, and the outage cannot have undone it.
     Survived,
+    /// The outage may have undone the placing, or the journal's record of it.
     Unknown,
 }
 
@@ -58,30 +67,41 @@ impl OutageTimes {
         changed: Time,
         placement: Placement,
     ) -> bool {
+        // The daemon had finished with the file, and it has changed since the last sign of the daemon.
         let is_touched = placement == Placement::Survived && changed > self.last_write;
         match difference {
+            // An outage makes up no modification time, so a program wrote these bytes.
             Difference::NewContent => true,
+            // A save just before the outage may have kept its time and lost its bytes. As an edit, it would empty the
+            // file on all nodes.
             Difference::Emptied(mtime) => self.is_after_reboot(mtime),
+            // The typical damage: the inode reached the disk, and its bytes did not.
             Difference::EmptyWithOldTime => false,
+            // An outage leaves just this. A late change time alone proves nothing: a torn file gets one from a rename
+            // or a `chmod`, and a directory from any of its entries.
             Difference::ContentWithOldTime | Difference::Entry => is_touched,
+            // The bytes are sound and the change time is the file's own, so a time after the daemon's last step
+            // suffices.
             Difference::Metadata => is_touched || changed > self.last_step(),
         }
     }
 
-    /// Whether the run before the outage can have made a change of this time.
+    /// Whether the run before the outage can have made a change with the change time `changed`.
     pub(super) fn may_be_daemons(self, changed: Time, placement: Placement) -> bool {
+        // Without a reboot a user can act right after the last journal write, so the last step gets no margin.
         let is_late = if self.has_rebooted() {
             changed > self.last_step()
         } else {
             changed > self.last_write
         };
-        changed < self.latest()
-            && !self.is_after_reboot(changed)
-            && !(is_late && placement == Placement::Survived)
+        // Unless the row survived, the journal may have lost writes, and the daemon may have worked on after `last_write`.
+        let is_after_daemon = is_late && placement == Placement::Survived;
+        changed < self.latest() && !self.is_after_reboot(changed) && !is_after_daemon
     }
 
-    /// Whether an inode was made after that run had ended. Without a reboot, only the journal's time can tell: each
-    /// entry is made before the intent to place it is written.
+    /// Whether the journal's time proves that an inode was made after the run before the outage had ended. This stands
+    /// in for the boot time if there was no reboot. The daemon makes each entry before it writes the intent to place
+    /// it, so on a file system that keeps that order, none of its entries is younger than the journal.
     pub(super) fn is_born_later(self, born: Time) -> bool {
         self.is_ordered && !self.has_rebooted() && born > self.last_write
     }
@@ -89,18 +109,22 @@ impl OutageTimes {
     /// Whether a file was made, or written, when the outage was over. It is a user's even if a version has the same time.
     pub(super) fn is_written_since(self, stat: &Stat) -> bool {
         let is_since = |time| time > self.latest() || self.is_after_reboot(time);
-        is_since(stat.btime) || stat.mtime == stat.ctime && is_since(stat.ctime)
+        // A write sets both times alike. A rename or a `chmod` moves only the change time, and leaves torn bytes torn.
+        let was_last_written = stat.mtime == stat.ctime;
+        is_since(stat.btime) || (was_last_written && is_since(stat.ctime))
     }
 
     fn has_rebooted(self) -> bool {
         self.boot.is_some_and(|boot| self.last_write < boot)
     }
 
-    /// A time by which the outage was over. A host without a battery may boot with its clock behind.
+    /// A time by which the outage was over. A host without a battery may boot with its clock behind. By `detected`, the
+    /// daemon's last changes would then look like a user's, so the journal's time counts instead.
     fn latest(self) -> Time {
         if self.detected < self.last_write { self.last_step() } else { self.detected }
     }
 
+    /// The latest time at which the step that followed the last journal write can have changed the folder.
     fn last_step(self) -> Time {
         Time { secs: self.last_write.secs.saturating_add(LAST_STEP_SECS), ..self.last_write }
     }

@@ -1,4 +1,4 @@
-//! Versions that this node had sent from its disk when a power outage made it forget that.
+//! Gives a file its true base when a power outage made this node forget that it had sent a version of it.
 //!
 //! The journal is not synced, so the row of such a file has an older base, or none. A program that went on writing has
 //! made a later version of the same file. Without its true base, that would be a conflict with this node's own version,
@@ -15,7 +15,7 @@ use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
 
 impl Engine {
-    /// Notes the files that an entry of this node has written, if no row expects that entry.
+    /// Notes the files that an entry of this node has written. It is called if no row expects that entry.
     pub(in crate::engine) fn note_own_writes(
         &mut self,
         index: Index,
@@ -31,6 +31,7 @@ impl Engine {
                 self.lifecycle.own_writes.insert(*file, index);
             }
         }
+        // A cut of a service writes many files in one operation, so its outcome does not name them.
         for touch in touched {
             let is_written = touch.after.as_ref().is_some_and(|after| after.made() == index);
             if is_written && matches!(change.ops.get(touch.op), Some(Op::Cut(_))) {
@@ -39,20 +40,23 @@ impl Engine {
         }
     }
 
-    /// The same for the entries after `before`, which came as a whole state.
+    /// Notes the files that this node has written in the entries after `before`, when those came as a whole state and
+    /// were not applied one by one.
     pub(super) fn note_own_writes_of_state(&mut self, before: Index) -> Result<(), Fatal> {
         let mut after = None;
         while self.lifecycle.outage.is_some() {
             let page = self.index.records(after, 1024)?;
             let Some((last, _)) = page.last() else { break };
             after = Some(*last);
-            let own = page.iter().filter(|(_, it)| it.author == self.me && it.made() > before);
+            let own = page
+                .iter()
+                .filter(|(_, record)| record.author == self.me && record.made() > before);
             self.lifecycle.own_writes.extend(own.map(|(file, record)| (*file, record.made())));
         }
         Ok(())
     }
 
-    /// Bases the row of a database, or of a file of which this node is the only writer, on such a version.
+    /// Bases a row on the forgotten version that this node has sent, if the file on the disk is surely a later one.
     pub(in crate::engine) fn adopt_own_write(
         &mut self,
         id: LocalId,
@@ -64,10 +68,13 @@ impl Engine {
         let body = row.seen.as_ref().and_then(|seen| seen.body.clone());
         let Some(body @ Body::File { .. }) = body else { return Ok(()) };
         let file = match &row.base {
+            // The file has not changed since its base, so it is older than that version, which is placed as usual.
             Some(base) if base.view.body == body => None,
             Some(base) => Some(base.id),
             // A file of an adopted folder may be much older than that version.
-            None if self.adopts_former() && row.seen.as_ref().is_some_and(|it| self.is_old(it)) => {
+            None if self.adopts_former()
+                && row.seen.as_ref().is_some_and(|seen| self.is_old(seen)) =>
+            {
                 None
             }
             None => self.rowless_file_at(id)?,
@@ -78,12 +85,17 @@ impl Engine {
         else {
             return Ok(());
         };
-        let is_current = agreed.version.counters().max_by_key(|it| it.1) == Some((self.me, *index));
-        if !is_current || row.base.as_ref().is_some_and(|base| base.version == agreed.version) {
+        // If another node has changed the file since, the conflict is real.
+        let last_change = agreed.version.counters().max_by_key(|(_, made)| *made);
+        let is_current = last_change == Some((self.me, *index));
+        let has_base_already = row.base.as_ref().is_some_and(|base| base.version == agreed.version);
+        if !is_current || has_base_already {
             return Ok(());
         }
+        // A torn file must not get this base, or it would replace the sound version on all nodes. SQLite recovers a
+        // database by itself. In a directory of which this node is the only writer, the file's times have to show an edit.
         if self.open_database(row).may_exist()
-            || self.own_directory(id)?.is_some() && self.is_edit_despite_outage(row, file)?
+            || (self.own_directory(id)?.is_some() && self.is_edit_despite_outage(row, file)?)
         {
             let mut view = row.base.take().map_or_else(|| agreed.view.clone(), |base| base.view);
             view.body = agreed.view.body;

@@ -1,6 +1,12 @@
-//! Reads files again that may have changed unseen at the end of the last run; see [`RacyFiles`].
+//! Reads files again that may have changed unseen at the end of the last run.
 //!
-//! [`RacyFiles`]: crate::engine::lifecycle::racy_files::RacyFiles
+//! A second write within one tick of the file system's clock can leave size and times as they were. While the daemon
+//! runs, an event reveals it; around a stop, nothing does. So the first scan reads the *racy* files: those that changed
+//! shortly before the last journal write. Otherwise such an edit would never be sent, and a scrub would undo it as
+//! corruption.
+//!
+//! A change time is *explained* if events showed that it came from a rename, a link or a `chmod`. Such a file is not
+//! read again, because corruption in it would be sent as an edit.
 
 use pickbox_types::content_id::INLINE_BYTES_MAX;
 use pickbox_types::time::Time;
@@ -14,11 +20,11 @@ use crate::placed::{LocalId, Placed};
 /// A change must be this much older than the last journal to be certainly seen: the time from the stop of the watcher
 /// to the last journal at a clean stop, plus the coarsest clock (2 s).
 const MARGIN_SECS: i64 = 15;
-/// The same on the writer of a service. Its [files in doubt](pickbox_types::cuts::doubts) are not stored, and a queued write
-/// may have landed since they were read.
+/// The margin on a host that was the writer of a service. Its [files in doubt](pickbox_types::cuts::doubts) are not
+/// stored, and a queued write may have landed since they were read.
 const WRITER_MARGIN_SECS: i64 = 120;
 
-/// The row of the engine's table that stores the time over restarts.
+/// The row of the engine's table with the change time from which on files are racy.
 const RACY_ROW: &str = "racy";
 /// The row with the explained changes of the last run, if it stopped cleanly.
 const EXPLAINED_ROW: &str = "explained";
@@ -36,14 +42,16 @@ impl Engine {
         let margin = |last: Time| Time { secs: last.secs.saturating_sub(secs), ..last };
         let former = self.rows.former_written().map(margin);
         let open = self.meta(RACY_ROW)?.and_then(|bytes| postcard::from_bytes(&bytes).ok());
+        // An earlier run may have ended before it had read its own racy files.
         self.lifecycle.racy.since = former.into_iter().chain(open).min();
+        // A second change of attributes can hide in the same way.
         self.sightings.review = AttributeReview::new(self.lifecycle.racy.since);
         let Some(since) = self.lifecycle.racy.since else { return Ok(()) };
         let bytes = postcard::to_allocvec(&since).map_err(|_| Fatal::Encode)?;
         self.set_meta(RACY_ROW, &bytes)
     }
 
-    /// The node stops cleanly.
+    /// Stores the explained changes at a clean stop.
     pub(in crate::engine) fn save_explained(&mut self) -> Result<(), Fatal> {
         let rows = &self.lifecycle.explained.rows;
         if rows.is_empty() {
@@ -57,6 +65,7 @@ impl Engine {
         let Some(bytes) = self.meta(EXPLAINED_ROW)? else { return Ok(()) };
         for (id, ctime) in postcard::from_bytes::<Vec<(LocalId, Time)>>(&bytes).unwrap_or_default()
         {
+            // The explanation holds only for the change that it was noted for.
             if self.seen_stat(id)?.is_some_and(|stat| stat.ctime == ctime) {
                 self.lifecycle.racy.done.insert(id);
             }
@@ -80,12 +89,16 @@ impl Engine {
     ) -> Result<(), Fatal> {
         self.lifecycle.racy.was_read(id);
         if row.seen.as_ref().is_some_and(|seen| seen.stat.size <= INLINE_BYTES_MAX) {
+            // The watcher reads a small file whenever it looks at it.
             return self.look_again(id);
         }
+        // A large file is read when its row has no content.
         if let Some(seen) = &mut row.seen {
             seen.body = None;
         }
         self.set_row(id, Some(&row))?;
+        // Without a base it has to be sent anyway, a proposal in flight is about to change its base, and a database in use
+        // can only be read through a copy.
         if row.base.is_some() && !self.pending.is_in_flight(id) && !self.needs_database_copy(&row) {
             // It is nearly always as it was. For an offer, all other nodes would make a copy of it.
             return self.hash_locally(id, &row);

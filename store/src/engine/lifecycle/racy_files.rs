@@ -19,8 +19,8 @@ use crate::placed::{LocalId, Seen};
 /// Explained changes that are remembered for the next run.
 const EXPLAINED_MAX: usize = 4_096;
 
-/// The last files whose change times were explained by events that exclude a write, with those times. After a clean
-/// stop they are not read again: that would make an edit of any rot in them.
+/// The last files whose change times were explained by events that exclude a write, such as a rename or a `chmod`, with
+/// those times. After a clean stop they are not read again: corrupt bytes in them would be sent as an edit.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct ExplainedChanges {
     pub(super) rows: VecDeque<(LocalId, Time)>,
@@ -36,8 +36,9 @@ impl ExplainedChanges {
     }
 }
 
-/// Whether a write within the tick of a file's last change would alter its modification time. That is not certain if
-/// ticks last a second or more.
+/// Whether a write within the tick of a file's last change would alter its modification time. A write sets both times
+/// alike, so it shows if they differ. That is not certain if ticks last a second or more, which a change time without
+/// nanoseconds suggests.
 fn shows_next_write(stat: &Stat) -> bool {
     stat.mtime != stat.ctime && stat.ctime.nanos != 0
 }
@@ -52,7 +53,7 @@ pub(in crate::engine) struct RacyFiles {
 }
 
 impl RacyFiles {
-    /// Whether a file must be read again.
+    /// Whether a file must be read again. One whose row has no body is about to be read anyway.
     pub(in crate::engine) fn has(&self, id: LocalId, seen: &Seen) -> bool {
         let changed_late = self.since.is_some_and(|since| seen.stat.ctime >= since);
         changed_late

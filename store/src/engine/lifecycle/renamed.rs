@@ -1,9 +1,10 @@
-//! Recognises files of a former folder that the cluster has renamed since.
+//! Recognises files that the cluster has renamed since, in a *former* folder: one that was this node's own, and is
+//! adopted without its rows. As edits, they would bring their old names back on all nodes.
 //!
-//! The exact past has the former names of all files. Before it began, the log kept none. But a rename keeps content and
-//! modification time. So a file with both is its *twin* in the log under an old name, if the twin has moved and this
-//! folder shows no sign of that move. In doubt the file is an edit. If the guess is wrong, a user's rename is undone;
-//! the content stays in the folder.
+//! The *exact past*, the index's record of each change, has the former names of all files. For renames before it began
+//! there is only a guess. A rename keeps content and modification time. So a file with both is its *twin* in the log
+//! under an old name, if the twin has moved and this folder shows no sign of that move. In doubt the file is an edit.
+//! If the guess is wrong, a user's rename is undone; the content stays in the folder.
 
 use pickbox_fs::Found;
 use pickbox_types::name::{DEPTH_MAX, RelPath};
@@ -44,8 +45,8 @@ impl Engine {
             return Ok(false);
         };
         let Some(there) = self.existing_at_path_of(id)? else { return Ok(false) };
-        // An adoption fetches the new name, and removes the old one in a step of its own. So a snapshot from between
-        // these has both, although no user has made anything.
+        // An adoption fetches the new name, and removes the old one in a step of its own. So a disk snapshot from
+        // between these steps has both, although no user has made anything.
         let adoption = self.lifecycle.adoption.as_ref();
         if adoption.is_some_and(|adoption| adoption.earlier_began_between(found, &there)) {
             return Ok(false);
@@ -58,17 +59,22 @@ impl Engine {
         let Body::File { content, .. } = view.body else { return Ok(false) };
         let mtime = view.attributes.mtime;
         for id in self.index.holders_of_content(content, TWINS_MAX)? {
-            let Some(twin) = self.index.record(id)?.filter(|it| it.attributes.mtime == mtime)
+            let Some(twin) =
+                self.index.record(id)?.filter(|record| record.attributes.mtime == mtime)
             else {
                 continue;
             };
-            // The twin itself, or an edit of it, makes this file a copy. An older one is about to be rotated away.
+            // If the folder has the twin, or an edit of it, at the twin's path, this file is a user's copy and stays.
+            // An older file there is just the one that had that name before, as in a rotation of logs.
             if self.existing_at_path_of(id)?.is_some_and(|there| there.mtime >= mtime) {
                 continue;
             }
-            if twin.named > id.index
-                || twin.name == view.place.name && self.has_missed_move_above(twin.parent)?
-            {
+            // A file's id has the entry that created it, so a later `named` means a rename.
+            if twin.named > id.index {
+                return Ok(true);
+            }
+            // The move of a directory leaves the names in it alone.
+            if twin.name == view.place.name && self.has_missed_move_above(twin.parent)? {
                 return Ok(true);
             }
         }
@@ -79,6 +85,7 @@ impl Engine {
     fn has_missed_move_above(&self, mut id: FileId) -> Result<bool, Fatal> {
         for _ in 0..DEPTH_MAX {
             let Some(directory) = self.index.record(id)? else { break };
+            // If the folder has the directory at its new path, it has seen that move.
             if directory.named > id.index && self.existing_at_path_of(id)?.is_none() {
                 return Ok(true);
             }

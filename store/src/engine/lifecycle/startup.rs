@@ -1,7 +1,8 @@
 //! The start of an engine: recovers what the last run did, and finds what changed meanwhile.
 //!
-//! The index is as of the last checkpoint. The journal brings the rows of placed up to the moment of the stop, and a
-//! kill does not damage it. If it ends with an intent, the inode in the folder tells whether that file was placed.
+//! The index is as of the last checkpoint. The journal brings the rows up to the moment of the stop, and a kill does
+//! not damage it. Before each change of the folder the journal gets an *intent*: the row as it will be. If it ends with
+//! one, the inode in the folder tells whether that change was made.
 //!
 //! Disk and log are not compared before the log is applied up to the opening entry of this run. Then each proposal of
 //! the former run is either committed or never will be.
@@ -64,6 +65,8 @@ impl Engine {
             FolderOptions { folder: options.folder_rule, existing_files: options.existing_files };
         let Checked { standing, mark, former_member } =
             folder_identity::check(&index, &options.folder, state, owner, rules)?;
+        // This is the first run on the folder, or it is not the one that the rows describe (`Anew`: restored or
+        // replaced). It must not be served before it has all files, and the old versions have to be fetched.
         if matches!(standing, Standing::First | Standing::Anew) {
             filling::note(&index)?;
             backfill::note(&index)?;
@@ -75,18 +78,21 @@ impl Engine {
             journal.remove_older(&state.dir()?)?;
             state.dir()?.sync()?;
         }
-        // A folder that founds the cluster, or is merged with it, has the mode that its admin gave it.
+        // A new node takes the mode of the folder itself from the others. A folder that was this node's before, founds
+        // the cluster, or is merged with it, has the mode that its admin gave it.
         let is_new = standing == Standing::First
             && !owner.former
             && options.existing_files != ExistingFilesPolicy::Merge;
-        let mut engine = Self::new(options, index, (standing, mark), journal)?;
+        let mut engine = Self::new(options, index, standing, mark, journal)?;
         if is_new {
             engine.await_folder_mode()?;
         }
         if standing == Standing::Anew {
             engine.forget_former_disk()?;
         }
-        // With `--discard-local`, a person has decided about the files that the log does not have.
+        // A node that lost its state has lost its *pins*, which keep files on this host after their ignore rule is
+        // gone. Such files must not be sent as new ones. With `--discard-local`, a person has decided about the files
+        // that the log does not have.
         if standing == Standing::First
             && engine.adopts_former()
             && !engine.discards_existing_files()
@@ -101,17 +107,21 @@ impl Engine {
     /// Drops what the index says about the disk of the last run. The history may have gone back with the folder.
     fn forget_former_disk(&mut self) -> Result<(), Fatal> {
         self.forget_outages()?;
+        // The notes vouch that this disk has the data of a service's turn, which a restored disk may lack.
         noted_turns::forget(&self.index)?;
+        // Contents that an admin had erased may be back, and old versions may be missing.
         self.repeat_forgetting()?;
         self.begin_backfill(Index::ZERO)?;
-        // Once the stamp has advanced, only the index says that the folder is to be adopted.
+        // The stamp on the disk showed that the folder went back. Once this start has advanced it, only the index says
+        // that the folder is to be adopted.
         Ok(self.index.checkpoint()?)
     }
 
     fn new(
         options: EngineOptions,
         index: IndexDb,
-        identity: (Standing, Option<String>),
+        standing: Standing,
+        mark: Option<String>,
         journal: JournalFile,
     ) -> Result<Self, Fatal> {
         let EngineOptions { me, name, incarnation, folder, state, history, .. } = options;
@@ -128,7 +138,7 @@ impl Engine {
             clock: Clock::default(),
             rows: Rows::new(journal, options.owners),
             pending: Pending::default(),
-            disk: DiskState::new(directories, identity, owners, &index)?,
+            disk: DiskState::new(directories, standing, mark, owners, &index)?,
             outbound: Outbound::default(),
             deletions: Deletions::new(options.holds, options.brake, is_simulated),
             lost_lists: LostLists::default(),
@@ -158,16 +168,19 @@ impl Engine {
         })
     }
 
+    /// Replays the journals of the last run, loads the state of each part, and makes the result durable.
     fn recover_rows(mut self, former: &[Vec<u8>]) -> Result<Self, Fatal> {
         self.detect_outage()?;
         self.lifecycle.kept_log.checkpointed(self.lifecycle.checkpoint.floor.index);
         self.require_current_protocol();
         let mut before = BTreeMap::new();
         let mut noted = Vec::new();
+        // Attributes and owners that the last run may have set only in part. They must not pass for a user's change.
         self.load_half_set()?;
         self.load_stand_ins()?;
         for bytes in former {
             let replayed = replay(bytes);
+            // The end of a journal may be torn by a kill or a power outage.
             if replayed.valid_bytes < bytes.len() {
                 log::warn!(
                     "event=journal_cut valid_bytes={} bytes={}",
@@ -183,10 +196,12 @@ impl Engine {
         }
         self.drop_outdated_half_set()?;
         if let Some(note) = &self.outbound.former {
-            // If it was committed, its entry is among those that are applied next.
+            // The last run had a proposal in flight. If it was committed, its entry is among those that are applied
+            // next, so its rows must not be proposed again meanwhile.
             for row in note.rows.iter().flatten() {
                 self.pending.send(row.id);
             }
+            // The former journals are removed below, so the new one has to have the note.
             self.rows.note_flight(self.outbound.former.clone());
             self.flush_journal()?;
             if !self.is_journal_written() {
@@ -196,6 +211,7 @@ impl Engine {
         self.rows.resume(&self.index)?;
         self.load_folder_mode()?;
         self.load_filling()?;
+        // The index has entries, but the directory of old versions had to be made anew.
         if self.disk.state.has_new_history() && self.index.position().index.get() > 0 {
             log::warn!(
                 "event=history_lost action=\"fetching the old versions from the other hosts\""
@@ -222,16 +238,21 @@ impl Engine {
         self.recover_staging(&before)?;
         self.recover_quarantine()?;
         self.recover_kept_wals()?;
+        // The last run may have made a read-only directory writable to place a file in it.
         self.close_left_open(&noted)?;
         self.begin_racy()?;
         self.load_rotten()?;
+        // By the stamp, a later start notices a disk snapshot from before this one.
         self.advance_stamp()?;
         self.index.checkpoint()?;
+        // Only now does the index have all that the former journals had.
         let state = self.disk.state.dir()?;
         self.rows.remove_older_journals(&state)?;
         Ok(self)
     }
 
+    /// Writes the rows of one journal, and completes its last intent if the folder shows it. `before` gets the row that
+    /// the intent replaced: the file that came out of the folder is compared with that.
     fn replay_rows(
         &mut self,
         replayed: Replay,
@@ -243,7 +264,7 @@ impl Engine {
             && (old.parent, &old.name, &old.seen) == (row.parent, &row.name, &row.seen)
         {
             // The intent was to set attributes.
-            if let Some(row) = self.with_attributes_set((id, &old), &base.view.attributes) {
+            if let Some(row) = self.with_attributes_set(id, &old, &base.view.attributes) {
                 self.tables()?.put(id, Some(&row))?;
             }
             return Ok(());
@@ -261,8 +282,9 @@ impl Engine {
     fn exposed(&mut self, mut row: Placed) -> Option<Placed> {
         let seen = row.seen.clone()?;
         let Found::Present(stat) = self.look_for(&row) else { return None };
-        // The new change time would hide attributes that a user changed since.
-        let read = self.read_attributes((row.parent, &row.name), &stat, Some(&seen));
+        // The placing gave the file a new change time. The row takes it only if the file is as it was placed: otherwise
+        // it would hide what a user has changed since.
+        let read = self.read_attributes(row.parent, &row.name, &stat, Some(&seen));
         if stat.same_content_hint(&seen.stat)
             && read.is_ok_and(|read| read.attached.xattrs == seen.xattrs)
         {
@@ -287,7 +309,9 @@ impl Engine {
     pub(in crate::engine) fn go_live(&mut self) -> Result<(), Fatal> {
         self.lifecycle.phase = StartPhase::Scanning;
         if let Some(former) = self.outbound.former.take() {
-            // No entry had the proposal of the former run, but a state may have.
+            // No entry had the proposal of the former run, but a state that was taken over from another node may
+            // include it. Without their new bases, the next edits of its rows would conflict with this node's own
+            // versions.
             self.link_unseen(&former)?;
             former.rows.iter().flatten().for_each(|row| self.pending.land(row.id));
             self.note_flight(None);
@@ -295,12 +319,15 @@ impl Engine {
         self.step_cuts(CutEvent::ServicesChanged)?;
         self.check_versions_after_outage();
         self.begin_scan_after_outage()?;
+        // Before the first file is compared: the log may have removed the rules that kept files of an adopted folder on
+        // this host.
         self.keep_former_rules(LocalId::ROOT)?;
         self.search_after_pin_loss()?;
         // The watcher walks the folder at its start. Its sightings waited until now.
         self.compare_all()
     }
 
+    /// The watcher has walked the directory `top`. The first walk of the whole folder ends the start.
     pub(in crate::engine) fn walk_done(
         &mut self,
         top: &RelPath,
@@ -309,6 +336,7 @@ impl Engine {
         if !top.is_root() || !self.is_live() {
             return Ok(());
         }
+        // The start ends all the same, or one unreadable directory would stop the node for good.
         if !complete {
             log::warn!("event=scan_incomplete");
         }

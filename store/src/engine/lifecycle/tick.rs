@@ -5,6 +5,7 @@ use crate::engine::lifecycle::Lifecycle;
 use crate::engine::state::Engine;
 
 impl Engine {
+    /// Goes on with transfers of the state, lets the log drop entries, and begins a checkpoint if one is due.
     pub(in crate::engine) fn lifecycle_tick(&mut self) -> Result<(), Fatal> {
         self.senders_tick();
         self.release_log();
@@ -12,6 +13,8 @@ impl Engine {
         self.checkpoint_tick()
     }
 
+    /// When the next tick is needed. A transfer needs ticks to repeat requests and pace its pages, and a changed index
+    /// needs one to be committed for its readers. No checkpoint is due sooner than the next tick.
     pub(in crate::engine) fn lifecycle_deadline(&self) -> Option<u64> {
         let Lifecycle { catchup, index_changed, .. } = &self.lifecycle;
         self.next_tick(catchup.is_active() || *index_changed).or(self.checkpoint_deadline())

@@ -1,4 +1,8 @@
-//! Some paths for each attribute. A file server has one on every file, so not all are kept.
+//! Some paths for each extended attribute of a service that is not replicated. A file server has one on every file, so
+//! not all are kept.
+//!
+//! A report needs only the names of the attributes and one path. The further paths are spares: when the first loses its
+//! attribute, the next shows that it is still in use, without another walk of the service.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -38,11 +42,12 @@ impl Examples {
         self.are_exhausted
     }
 
-    /// A walk of the whole service begins.
+    /// Notes that a walk of the whole service begins, which will find whatever had no room.
     pub(super) fn begin_walk(&mut self) {
         self.are_exhausted = false;
     }
 
+    /// Adds an example if there is room, and otherwise notes that there are more.
     pub(super) fn insert(&mut self, name: &[u8], path: &RelPath) {
         if self.by_name.len() >= ATTRIBUTE_NAMES_MAX && !self.by_name.contains_key(name) {
             self.has_more = true;
@@ -59,7 +64,8 @@ impl Examples {
         }
     }
 
-    /// Drops the first paths of each attribute until one may still have it.
+    /// Drops the first paths of each attribute until one may still have it. One is proof enough, so the others are not
+    /// read. A path that cannot be read stays, since its attribute may still be there.
     pub(super) fn review(
         &mut self,
         mut look_at: impl FnMut(&RelPath) -> Result<Look, Fatal>,
@@ -71,12 +77,15 @@ impl Examples {
                 bearers.paths.pop_front();
             }
         }
-        for (_, gone) in self.by_name.extract_if(.., |_, it| it.paths.is_empty()) {
+        for (_, gone) in self.by_name.extract_if(.., |_, bearers| bearers.paths.is_empty()) {
+            // Other paths may still have this attribute, or a name that had no room fits now. Only a walk can find
+            // either.
             self.are_exhausted |= gone.has_more || std::mem::take(&mut self.has_more);
         }
         Ok(())
     }
 
+    /// The names of all attributes, with one path as an example.
     pub(super) fn finding(&self) -> Option<AttributeFinding> {
         let example = self.by_name.values().next()?.paths.front()?;
         Some(AttributeFinding::new(self.by_name.keys().map(Vec::as_slice), example))

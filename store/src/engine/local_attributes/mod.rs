@@ -1,9 +1,14 @@
-//! Finds the extended attributes of this host's services that are not replicated, and that a move would drop.
+//! Finds the extended attributes of this host's services that are not replicated (such as `security.*`), and that a
+//! move of the service to another host would drop.
 //!
-//! [`LocalAttributes`] does not know the engine. It is told of each such attribute that the engine reads anyway, so a
-//! change costs nothing further. The files that have not changed are found by one walk in the background, when this run
-//! becomes the writer of a service. It keeps only some examples, and checks the first ones after changes.
-//! `local_attributes_adapter` connects it.
+//! [`LocalAttributes`] does not know the engine; `local_attributes_adapter` connects it. It is told of each such
+//! attribute that the engine reads anyway, so a change costs nothing further. The files that have not changed are found
+//! by one walk in the background, when this run becomes the writer of a service.
+//!
+//! It keeps only some paths for each attribute (`examples`), and *reviews* them after changes: it drops those that have
+//! lost the attribute. If all are gone although there were more, they are *exhausted*, and another walk finds the rest.
+//! The result, a *finding*, has the names of the attributes and one path. It goes into the log, because this host may
+//! be dead when another one takes over.
 
 mod examples;
 #[cfg(test)]
@@ -21,7 +26,7 @@ use crate::engine::fatal::Fatal;
 const LOOKS_PER_TICK: usize = 256;
 /// The shortest time between two checks of the examples, and between two reports.
 const REVIEW_MS: u64 = 1_000;
-/// A walk for further examples waits so many times as long as the last walk took.
+/// A walk for further examples waits so many times as long as the last walk took, which bounds the share of walking.
 const WALK_PAUSE_FACTOR: u64 = 10;
 /// With more renamed directories than this to walk, the whole service is walked instead.
 const MOVED_MAX: usize = 1_024;
@@ -31,7 +36,7 @@ const MOVED_MAX: usize = 1_024;
 pub(super) enum Look {
     /// The names of its attributes that count. There are none if it is gone, ignored, or covered by `attributes=drop`.
     Known(Vec<Vec<u8>>),
-    /// It cannot be read, or has left its path and the log does not know where to.
+    /// It cannot be read, or has left its path and the log does not know where to. It stays an example meanwhile.
     Unknown,
 }
 
@@ -46,6 +51,7 @@ pub(super) struct Child {
 pub(super) trait AttributeView {
     /// The next page of the known entries of a directory, in the order of their names. It is empty at the end.
     fn children(&self, directory: &RelPath, after: Option<&Name>) -> Result<Vec<Child>, Fatal>;
+    /// Reads the attributes of a path from the disk.
     fn look_at(&mut self, path: &RelPath) -> Result<Look, Fatal>;
 }
 
@@ -65,11 +71,13 @@ struct Search {
     is_writer: bool,
     examples: Examples,
     unwalked: Vec<Unwalked>,
-    /// The ticks for which the last walk of the whole service has run, and the time of the last one.
+    /// The ticks for which the last walk of the whole service has run.
     walk_ticks: u64,
+    /// The time of that walk's last step.
     walked_ms: u64,
     /// Whether anything has changed since the examples were checked.
     is_changed: bool,
+    /// The earliest time of the next review.
     review_ms: u64,
     /// The last finding of this turn that the log is known to have got.
     reported: Option<AttributeFinding>,
@@ -117,6 +125,7 @@ impl Search {
             }
             let children = view.children(&path, after.as_ref())?;
             looks += 1 + children.len();
+            // The directory comes back for its next page, after the subdirectories of this one.
             if let Some(last) = children.last() {
                 self.unwalked.push(Unwalked { path: path.clone(), after: Some(last.name.clone()) });
             }
@@ -137,6 +146,7 @@ impl Search {
         (self.is_writer && self.examples.are_exhausted()).then_some(self.walked_ms + pause_ms)
     }
 
+    /// When the examples are checked. Only a change can take an attribute away, and a former writer's examples stay.
     fn next_review_ms(&self) -> Option<u64> {
         (self.is_writer && self.is_changed && !self.examples.is_empty()).then_some(self.review_ms)
     }
@@ -147,6 +157,7 @@ impl Search {
             self.review_ms = now_ms + REVIEW_MS;
             self.examples.review(|path| view.look_at(path))?;
         }
+        // A walk that is under way is finished first.
         if self.unwalked.is_empty() && self.next_walk_ms().is_some_and(|due_ms| due_ms <= now_ms) {
             self.walk_all();
         }
@@ -165,11 +176,12 @@ impl Search {
         match finding {
             // The admin may have cleared what was reported, so a former writer adds only what the log never had.
             _ if !self.is_writer => {
-                finding.is_some_and(|it| it.goes_beyond(self.reported.as_ref()))
+                finding.is_some_and(|finding| finding.goes_beyond(self.reported.as_ref()))
             }
+            // Only a complete search may take an attribute out of the log.
             _ if is_complete => finding.as_ref() != logged,
             // After a restart, the log knows more than a walk that has just begun.
-            _ => finding.is_some_and(|it| it.goes_beyond(logged)),
+            _ => finding.is_some_and(|finding| finding.goes_beyond(logged)),
         }
     }
 }
@@ -179,29 +191,32 @@ impl Search {
 pub(super) struct LocalAttributes(BTreeMap<RelPath, Search>);
 
 impl LocalAttributes {
-    /// Takes up the services whose writer this host is now. One that it has left is forgotten unless `stays` holds.
+    /// Takes up the services whose writer this host is now. One that it has left is forgotten unless `stays` holds;
+    /// then its examples remain as a record of what the move has dropped.
     pub(super) fn follow(&mut self, own: &[RelPath], stays: impl Fn(&RelPath) -> bool) {
         self.0.retain(|directory, _| own.contains(directory) || stays(directory));
         for search in self.0.values_mut() {
             search.is_writer &= own.contains(&search.directory);
         }
         for directory in own {
-            if !self.0.get(directory).is_some_and(|it| it.is_writer) {
+            // A service that comes back is searched anew, since other writers have changed its files meanwhile.
+            if !self.0.get(directory).is_some_and(|search| search.is_writer) {
                 self.0.insert(directory.clone(), Search::new(directory.clone()));
             }
         }
     }
 
     fn search_above(&mut self, path: &RelPath) -> Option<&mut Search> {
-        self.0.values_mut().find(|it| it.is_writer && path.is_within(&it.directory))
+        self.0.values_mut().find(|search| search.is_writer && path.is_within(&search.directory))
     }
 
     /// Whether this host is the writer of any service.
     pub(super) fn is_searching(&self) -> bool {
-        self.0.values().any(|it| it.is_writer)
+        self.0.values().any(|search| search.is_writer)
     }
 
-    /// The attributes of a path were read, and these count.
+    /// Takes the attributes that the engine has read at a path and that count. Even none are a change: an example may
+    /// have lost its attribute.
     pub(super) fn read<'a>(&mut self, path: &RelPath, names: impl Iterator<Item = &'a [u8]>) {
         if let Some(search) = self.search_above(path) {
             search.is_changed = true;
@@ -209,14 +224,15 @@ impl LocalAttributes {
         }
     }
 
-    /// The log has changed a path, which may have been an example.
+    /// Notes that the log has changed a path, which may have been an example.
     pub(super) fn changed(&mut self, path: &RelPath) {
         if let Some(search) = self.search_above(path) {
             search.is_changed = true;
         }
     }
 
-    /// Something was renamed to this path, and its attributes and those below it may not have been read again.
+    /// Queues a walk of what was renamed to this path. Its examples have their former paths, and its attributes and
+    /// those below it may not be read again otherwise.
     pub(super) fn moved_to(&mut self, path: &RelPath) {
         match self.search_above(path) {
             Some(search) if search.unwalked.len() < MOVED_MAX => {
@@ -227,9 +243,9 @@ impl LocalAttributes {
         }
     }
 
-    /// Other paths count now.
+    /// Searches all services again, because the rule `attributes` now covers other paths.
     pub(super) fn rules_changed(&mut self) {
-        for search in self.0.values_mut().filter(|it| it.is_writer) {
+        for search in self.0.values_mut().filter(|search| search.is_writer) {
             search.is_changed = true;
             search.walk_all();
         }
@@ -237,20 +253,26 @@ impl LocalAttributes {
 
     /// Does a bounded share of the work.
     pub(super) fn tick(&mut self, view: &mut impl AttributeView, now_ms: u64) -> Result<(), Fatal> {
-        self.0.values_mut().try_for_each(|it| it.tick(view, now_ms))
+        self.0.values_mut().try_for_each(|search| search.tick(view, now_ms))
     }
 
     /// When [`Self::tick`] has work.
     pub(super) fn deadline(&self, now_ms: u64) -> Option<u64> {
-        let times = |it: &Search| {
-            [(!it.unwalked.is_empty()).then_some(now_ms), it.next_walk_ms(), it.next_review_ms()]
+        let times = |search: &Search| {
+            [
+                (!search.unwalked.is_empty()).then_some(now_ms),
+                search.next_walk_ms(),
+                search.next_review_ms(),
+            ]
         };
         self.0.values().flat_map(times).flatten().min()
     }
 
     /// What was found in each service.
     pub(super) fn findings(&self) -> impl Iterator<Item = (&RelPath, AttributeFinding)> {
-        self.0.iter().filter_map(|(directory, it)| Some((directory, it.examples.finding()?)))
+        self.0
+            .iter()
+            .filter_map(|(directory, search)| Some((directory, search.examples.finding()?)))
     }
 
     /// The services whose finding the log lacks, each with that. `logged` gives what it has as the writer's.
@@ -258,11 +280,12 @@ impl LocalAttributes {
         &self,
         logged: impl Fn(&RelPath) -> Option<&'a AttributeFinding>,
     ) -> impl Iterator<Item = (&RelPath, Option<AttributeFinding>)> {
-        let with_news = self.0.iter().filter(move |(directory, it)| it.has_news(logged(directory)));
-        with_news.map(|(directory, it)| (directory, it.examples.finding()))
+        let with_news =
+            self.0.iter().filter(move |(directory, search)| search.has_news(logged(directory)));
+        with_news.map(|(directory, search)| (directory, search.examples.finding()))
     }
 
-    /// The log has got this finding.
+    /// Notes that the log has got this finding.
     pub(super) fn reported(&mut self, directory: &RelPath, finding: Option<AttributeFinding>) {
         if let Some(search) = self.0.get_mut(directory) {
             search.reported = finding;

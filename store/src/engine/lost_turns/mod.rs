@@ -1,8 +1,16 @@
 //! Records the directory of a service as this host left it, when another host takes over without its last changes.
+//! `pickbox export --lost` reads that record.
 //!
-//! The sets of `writers/set_aside.rs` cannot give that state back: they have only the files that differ, and the cut that
-//! these belong to is soon thinned out of the history. So the whole directory is listed before anything is put back.
-//! `recording` does that, `shelf` holds the records, and `lost_turns_adapter` connects both with the engine.
+//! A turn, the time in which one host is the writer, is *sent* once the log has all its changes. It is *lost* if
+//! another host becomes the writer before that.
+//!
+//! The files that `writers/set_aside.rs` keeps cannot give that state back: they are only those that differ, and the
+//! cut that they belong to is soon thinned out of the history. So the whole directory is listed before anything is put
+//! back.
+//!
+//! - `recording` lists the directory and keeps its files.
+//! - `shelf` holds the records.
+//! - `lost_turns_adapter`, beside this folder, connects both with the engine.
 
 mod recording;
 mod shelf;
@@ -22,7 +30,7 @@ const EXPIRE_EVERY_MS: u64 = 3_600_000;
 /// Notices when this host loses a turn.
 #[derive(Debug, Default)]
 pub(super) struct LostTurns {
-    /// The tokens of this host's turns that are not sent yet, by directory.
+    /// This host's turns that are not sent yet, by directory. Each is named by the token of its lock.
     unsent: BTreeMap<RelPath, Index>,
     /// When the records were last searched, or else the start, in milliseconds of this run.
     searched_ms: u64,
@@ -37,21 +45,24 @@ impl LostTurns {
         rules: &RuleSet,
     ) -> BTreeMap<RelPath, Index> {
         let unsent = services.all().iter().filter_map(|record| {
-            let turn = record.unsent().filter(|it| it.node == node)?;
+            let turn = record.unsent().filter(|turn| turn.node == node)?;
             Some((record.directory.clone(), turn.token))
         });
         let mut lost = std::mem::replace(&mut self.unsent, unsent.collect());
         lost.retain(|directory, token| {
+            // Without another writer, nothing is put back, so nothing is lost.
             let has_other_writer =
                 rules.writers().any(|(path, writer)| path == *directory && writer.node != node);
-            // A host that takes over another node's state learns of the report and of the next turn at once.
-            let mut turns = services.at(directory).into_iter().flat_map(|it| &it.turns);
-            has_other_writer && !turns.any(|it| it.token == *token && it.is_sent)
+            // A turn that was sent in the end is not lost. A host that takes over another node's state learns of that
+            // report and of the next turn at once.
+            let mut turns = services.at(directory).into_iter().flat_map(|record| &record.turns);
+            has_other_writer && !turns.any(|turn| turn.token == *token && turn.is_sent)
         });
         lost
     }
 
-    /// Whether it is time to look for expired records. If so, the next time is an hour later.
+    /// Whether it is time to look for expired records. If so, the next time is an hour later, since a search reads the
+    /// disk.
     pub(super) fn takes_search(&mut self, now_ms: u64) -> bool {
         let is_due = now_ms >= self.searched_ms + EXPIRE_EVERY_MS;
         if is_due {

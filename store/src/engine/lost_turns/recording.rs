@@ -1,4 +1,8 @@
-//! Lists a directory, and keeps those of its files that the cluster cannot be relied on to have.
+//! Lists the directory of a service that another host has taken over, and keeps those of its files that the cluster
+//! cannot be relied on to have. `pickbox export --lost` rebuilds the directory from this record.
+//!
+//! Other files are listed only with their content id. A hard link changes a file's change time, so linking all would
+//! make the daemon read every upload again.
 
 use std::error::Error;
 
@@ -22,7 +26,7 @@ const BUSY_SECS: i64 = 24 * 3_600;
 #[derive(Debug)]
 pub(in crate::engine) struct EntryFacts {
     pub(in crate::engine) attributes: Attributes,
-    /// The version of the log that it has, unless it has changed since.
+    /// The content of the log's version that the entry has, unless it has changed since.
     pub(in crate::engine) logged: Option<Body>,
 }
 
@@ -46,7 +50,8 @@ struct ListedEntry {
 }
 
 impl DirectoryListing {
-    /// An entry that cannot be read is listed without a body.
+    /// Lists all at and below `top`. An entry that cannot be read is listed without a body, so that the export can tell
+    /// that it is missing.
     pub(super) fn of(
         folder: &Folder,
         top: &RelPath,
@@ -67,17 +72,20 @@ impl DirectoryListing {
                     Body::Directory
                 }),
                 Kind::Symlink => link_body(folder, &path),
+                // An empty file needs no keeping. The body of any other comes from the log, if that has it.
                 Kind::File => (stat.size == 0).then(empty_file),
             };
             listing.changed = listing.changed.max(stat.ctime);
             let Some(EntryFacts { attributes, logged }) = view.facts(&path, &stat)? else {
-                waiting.retain(|(it, _)| !it.is_within(&path));
+                // An unreadable directory has no body in the list, so its entries would have no directory to go into.
+                waiting.retain(|(below, _)| !below.is_within(&path));
                 listing.entries.push(ListedEntry::unreadable(path));
                 continue;
             };
             let file = (stat.kind == Kind::File && stat.size > 0).then_some(stat);
             let entry = LostEntry {
                 path,
+                // The record is read only on this host, so it has the disk's numbers in place of the owner's names.
                 attributes: Attributes { mtime: stat.mtime, owner: None, ..attributes },
                 uid: stat.uid,
                 gid: stat.gid,
@@ -94,12 +102,14 @@ impl DirectoryListing {
         let busy_since = self.changed.secs.saturating_sub(BUSY_SECS);
         let mut entries = Vec::new();
         for (position, ListedEntry { mut entry, file }) in self.entries.into_iter().enumerate() {
+            // A file without a body differs from the log's version, so this is its only copy.
             if let Some(stat) = file
                 && (entry.body.is_none() || stat.mtime.secs >= busy_since)
                 && let Some((above, name)) = entry.path.split()
                 && let Ok(dir) = folder.dir(&above)
             {
                 let keeper = if is_of_database(&dir, &name) { copy_file } else { link_file };
+                // A file that cannot be kept does not cost the rest of the record.
                 entry.kept = keeper(&dir, &name, record, &kept_name(position)).ok();
             }
             entries.push(entry);
@@ -121,7 +131,8 @@ type Children = Vec<(RelPath, Found<Stat>)>;
 
 fn children(folder: &Folder, path: &RelPath) -> Result<Children, FolderError> {
     let dir = folder.dir(path)?;
-    let mut names = dir.list()?.map(|it| Ok(it?.name)).collect::<Result<Vec<_>, FolderError>>()?;
+    let mut names =
+        dir.list()?.map(|entry| Ok(entry?.name)).collect::<Result<Vec<_>, FolderError>>()?;
     names.sort_unstable();
     Ok(names.iter().rev().map(|name| (path.join(name), dir.look(name))).collect())
 }
@@ -138,16 +149,18 @@ fn is_of_database(dir: &Dir, name: &Name) -> bool {
     dir.database(name).surely_exists() || dir.database_beside(name).surely_exists()
 }
 
+/// Keeps a file by a hard link. Its size and time let the export notice if the service writes to it later.
 fn link_file(from: &Dir, name: &Name, to: &Dir, kept: &Name) -> Result<KeptFile, Box<dyn Error>> {
     keep(from, name, to, kept)?;
     let Stat { size, mtime, .. } = to.stat(kept)?;
     Ok(KeptFile { size, mtime })
 }
 
+/// Keeps a file by a copy, which shares its blocks where the file system can do that.
 fn copy_file(from: &Dir, name: &Name, to: &Dir, kept: &Name) -> Result<KeptFile, Box<dyn Error>> {
     let original = from.open_read(name)?;
     let size = original.stat()?.size;
-    // The cluster's version of the file needs room too.
+    // The copy may take only half of the free space: the cluster's version of the file needs room too.
     if free_bytes(to)? / 2 < size {
         return Err("no room".into());
     }

@@ -1,4 +1,8 @@
 //! The directory with the records of lost turns.
+//!
+//! A turn is lost if another host takes over a service before the log has this host's last changes. Its record is a
+//! directory with the list of the service's entries, the files that only this host has, and the file `TURN_FILE`. That
+//! one is written last, so a record without it is incomplete.
 
 use std::error::Error;
 
@@ -13,9 +17,9 @@ use crate::engine::writers::{directory, names, remove_tree};
 use crate::lost_turns::{ENTRIES_FILE, TURN_FILE, turn_name};
 use crate::state_file::{self, Survives};
 
-/// Its name in `discarded`.
+/// The name of the directory in `discarded`.
 pub(in crate::engine) const PLACE: &str = "turns";
-/// The most records of one service. The oldest goes first.
+/// The most records of one service, since each keeps files from being freed. The oldest goes first.
 const TURNS_MAX: usize = 8;
 /// How long a record stays if the host has set nothing aside, so that no problem asks the admin to decide.
 const UNREPORTED_MS: u64 = 7 * 24 * 3_600_000;
@@ -25,12 +29,12 @@ const UNREPORTED_MS: u64 = 7 * 24 * 3_600_000;
 pub(in crate::engine) struct TurnShelf(Dir);
 
 impl TurnShelf {
-    /// Opens it in the directory `discarded`, and creates it if it is missing.
+    /// Opens the shelf in the directory `discarded`, and creates it if it is missing.
     pub(in crate::engine) fn create(discarded: &Dir) -> Result<Self, FolderError> {
         directory(discarded, &Name::made(PLACE.to_owned())).map(Self)
     }
 
-    /// Opens it, if it exists.
+    /// Opens the shelf, if it exists.
     pub(in crate::engine) fn open(discarded: &Dir) -> Found<Self> {
         Found::from(discarded.open_dir(&Name::made(PLACE.to_owned()))).map(Self)
     }
@@ -41,25 +45,26 @@ impl TurnShelf {
         for name in names(&self.0)? {
             all.extend(self.turn(&name)?);
         }
-        all.sort_by_key(|it| it.token);
+        all.sort_by_key(|turn| turn.token);
         Ok(all)
     }
 
     fn turn(&self, name: &Name) -> Result<Option<LostTurn>, FolderError> {
         let record = Found::from(self.0.open_dir(name));
-        Ok(record.and_then(|it| state_file::read(&it, TURN_FILE)).known()?.flatten())
+        Ok(record.and_then(|record| state_file::read(&record, TURN_FILE)).known()?.flatten())
     }
 
     /// Records a directory of the folder as it is now. The inner error is one of this disk, and costs only the record.
     pub(in crate::engine) fn record(
         &self,
         folder: &Folder,
-        lost: (&RelPath, Index),
+        path: &RelPath,
+        token: Index,
         wall_ms: u64,
         view: &mut impl EntryView,
     ) -> Result<Result<(), Box<dyn Error>>, Fatal> {
-        let (path, token) = lost;
-        // After a restart the log is applied again, but the directory may no longer be as it was left.
+        // A record that exists, or may exist, stays. After a restart the log is applied again, but the directory may no
+        // longer be as it was left.
         match self.turn(&turn_name(token)) {
             Ok(None) => {}
             known => return Ok(known.map(drop).map_err(Into::into)),
@@ -67,6 +72,7 @@ impl TurnShelf {
         let listing = DirectoryListing::of(folder, path, view)?;
         let changed_ms = u64::try_from(listing.changed.secs).unwrap_or(0).saturating_mul(1_000);
         let turn = LostTurn { directory: path.clone(), token, changed_ms, recorded_ms: wall_ms };
+        // A record that has failed is removed, so that its files do not take up space.
         Ok(self.write(folder, listing, &turn).inspect_err(|_| drop(self.remove(&turn))))
     }
 
@@ -77,7 +83,8 @@ impl TurnShelf {
         turn: &LostTurn,
     ) -> Result<(), Box<dyn Error>> {
         let mut former = self.turns()?;
-        former.retain(|it| it.directory == turn.directory);
+        former.retain(|old| old.directory == turn.directory);
+        // This makes room for one more record, and clears what a crash has left of this one.
         for old in former.iter().rev().skip(TURNS_MAX - 1).chain([turn]) {
             self.remove(old)?;
         }
@@ -96,10 +103,11 @@ impl TurnShelf {
         }
     }
 
-    /// Removes the records that are incomplete, or so old that nobody is going to ask for them.
+    /// Removes the records that are incomplete, or so old that nobody is going to ask for them. The caller checks that
+    /// no problem still points the admin to them.
     pub(in crate::engine) fn expire(&self, wall_ms: u64) -> Result<(), FolderError> {
         for name in names(&self.0)? {
-            let is_old = |it: LostTurn| wall_ms.saturating_sub(it.recorded_ms) >= UNREPORTED_MS;
+            let is_old = |turn: LostTurn| wall_ms.saturating_sub(turn.recorded_ms) >= UNREPORTED_MS;
             if self.turn(&name)?.is_none_or(is_old) {
                 remove_tree(&self.0, &name, 1)?;
             }

@@ -1,4 +1,7 @@
 //! Decides whether a mount in the folder hides replicated files, and says what to do about one that does.
+//!
+//! A mount that hides files is a problem, and no flush or wait vouches for its path. A mount on a mere placeholder is not:
+//! that is the usual way to give each host a volume of its own.
 
 use pickbox_types::alarm::Alarm;
 use pickbox_types::ignored::IGNORE_FILE;
@@ -25,6 +28,7 @@ impl Covered {
             Self::Nothing => false,
             // An empty file serves as a mount point, as an empty directory does.
             Self::File { size } => *size > 0,
+            // A symlink is never a placeholder: the programs of other hosts follow it.
             Self::Symlink => true,
             // A directory that has only its ignore file is there to hold what each host keeps for itself.
             Self::Directory(names) => {

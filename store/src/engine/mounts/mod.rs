@@ -25,6 +25,7 @@ pub(super) const CHECK_MS: u64 = 2_000;
 #[derive(Debug)]
 pub(super) struct Mounts {
     table: MountTableWatch,
+    /// The mounts as of the last reading of the table.
     known: FolderMounts,
     /// The mount points that hid replicated files at the last review.
     hiding: BTreeSet<RelPath>,
@@ -51,7 +52,7 @@ impl Mounts {
     }
 
     /// Brings the mount points up to date, also if one has moved with a directory above it. The kernel does not report
-    /// that as a change of the table.
+    /// that as a change of the table, so the table is read each time, unless there is no mount point that could move.
     pub(super) fn refresh(&mut self, folder: &Folder) -> MountChanges {
         if self.known.points.is_empty() { self.poll(folder) } else { self.read(folder) }
     }
@@ -69,7 +70,8 @@ impl Mounts {
         &self.known.points
     }
 
-    /// Whether a mount that the daemon can see shows this single file.
+    /// Whether a mount that the daemon can see shows this single file. A program may still save through that mount, so
+    /// the file stays in quarantine when it is replaced, like an open one.
     pub(super) fn shows_file(&self, stat: &Stat) -> bool {
         stat.kind == Kind::File && self.known.files.contains(&stat.ino)
     }
@@ -79,7 +81,8 @@ impl Mounts {
         &self.hiding
     }
 
-    /// Takes the result of a review.
+    /// Takes the result of a *review*: the engine's check of each mount point against the log. Each is logged only
+    /// once.
     pub(super) fn set_hiding(&mut self, hiding: BTreeSet<RelPath>) {
         for point in hiding.difference(&self.hiding) {
             log::warn!("event=mount_hides_files path=\"{point}\"");

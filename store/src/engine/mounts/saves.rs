@@ -1,8 +1,14 @@
-//! Old versions that a program has saved through a mount.
+//! Remembers the old versions that a program has saved through a mount.
 //!
-//! Such a file goes back into the folder as a conflict copy. The mount follows it, so later saves are ordinary edits of
-//! that copy. If the file was [leaving](crate::contents::history) the history, the mount holds a deleted name of it,
-//! and the folder's watcher does not see those saves. So each copy is watched by its inode too.
+//! A mount of a single file, as into a container, stays with its inode. Once another host's version has replaced the
+//! file, that inode is an old version in the history. A write through the mount, a *save*, has two effects:
+//!
+//! - It is an edit, so the file goes back into the folder as a conflict copy. The mount follows it, so later saves are
+//!   ordinary edits of that copy. If the [history](crate::contents::history) was about to delete the file, the mount
+//!   holds a deleted name of it, and the folder's watcher does not see those saves. So each copy is watched by its
+//!   inode too.
+//! - It has *overwritten* the old version, which the history has to fetch again from another host. That request is only
+//!   in memory, so the version is also noted here for the next run.
 //!
 //! The status names the copy for as long as it exists, because the program still does not see the file itself.
 
@@ -18,7 +24,8 @@ use crate::state_file::{self, Survives};
 
 /// The file of the state directory that has the list.
 const STATE_FILE: &str = "mounted-saves";
-/// The most saves that are remembered. The oldest is forgotten, and stays in the list of conflicts.
+/// The most saves that are remembered, and the most overwritten versions. A save that is forgotten stays in the list of
+/// conflicts.
 const SAVES_MAX: usize = 64;
 /// What a name in quarantine has in place of the former name, followed by the former content.
 const PREFIX: &str = "saved.";
@@ -33,7 +40,7 @@ pub(in crate::engine) struct Save {
 }
 
 impl Save {
-    /// Whether this is the metadata of the saved file.
+    /// Whether this is the metadata of the saved file. The inode number alone may have gone to another file.
     pub(in crate::engine) fn is(&self, stat: &Stat) -> bool {
         self.ino == stat.ino && self.btime == stat.btime
     }
@@ -54,14 +61,14 @@ pub(in crate::engine) struct Saves {
     stored: StoredSaves,
     /// The overwritten versions of an earlier run, until the engine has checked them.
     unchecked: Vec<ContentId>,
-    /// Those that are still to be watched.
+    /// The saves that are still to be watched. Watches do not survive a restart, so at first these are all.
     unwatched: Vec<Save>,
     watch: WriteWatch,
     state: Dir,
 }
 
 impl Saves {
-    /// Reads the list from the state directory. A damaged one counts as empty.
+    /// Reads the list from the state directory. A damaged one counts as empty, which costs only notices and repairs.
     pub(in crate::engine) fn load(state: Dir) -> Result<Self, FolderError> {
         let stored: StoredSaves = state_file::load(&state, STATE_FILE)?.unwrap_or_default();
         Ok(Self {
@@ -92,7 +99,9 @@ impl Saves {
     /// Notes an old version that the history has to get again, even if the power fails now.
     pub(in crate::engine) fn note_overwritten(&mut self, content: ContentId) {
         let overwritten = &mut self.stored.overwritten;
-        overwritten.retain(|it| *it != content);
+        overwritten.retain(|known| *known != content);
+        // Nothing reports the end of a fetch, so the list would grow for the whole run. The oldest entry goes: its
+        // fetch has had the most time, and goes on regardless. The entry matters only if the run ends before that.
         if overwritten.len() >= SAVES_MAX {
             overwritten.remove(0);
         }
@@ -101,10 +110,14 @@ impl Saves {
     }
 
     /// Takes the overwritten versions of an earlier run. The caller fetches those that the history still lacks.
+    ///
+    /// They leave the stored list now, since nothing reports the end of a fetch. So a note covers one restart. If this
+    /// run ends too before the fetch, this host's history lacks that old version; the folder and the other hosts are
+    /// not affected.
     pub(in crate::engine) fn take_unchecked(&mut self) -> Vec<ContentId> {
         let unchecked = std::mem::take(&mut self.unchecked);
         if !unchecked.is_empty() {
-            self.stored.overwritten.retain(|it| !unchecked.contains(it));
+            self.stored.overwritten.retain(|content| !unchecked.contains(content));
             self.store();
         }
         unchecked
@@ -122,7 +135,7 @@ impl Saves {
         }
     }
 
-    /// Whether one of the files may have been written since the last call.
+    /// Whether one of the files may have been written since the last call. After lost events, any may.
     pub(in crate::engine) fn take_writes(&mut self) -> bool {
         let writes = self.watch.take();
         writes.has_watched_files || writes.are_incomplete
@@ -130,11 +143,11 @@ impl Saves {
 
     /// Forgets a file that was deleted or replaced.
     pub(in crate::engine) fn remove(&mut self, save: Save) {
-        self.stored.all.retain(|it| *it != save);
+        self.stored.all.retain(|known| *known != save);
         self.store();
     }
 
-    /// A failure costs only the notices and repairs after the next start.
+    /// Writes the lists durably. A failure is only logged: it costs just the notices and repairs after the next start.
     fn store(&self) {
         if let Err(error) =
             state_file::save(&self.state, STATE_FILE, &self.stored, Survives::Outage)

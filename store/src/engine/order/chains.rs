@@ -1,8 +1,11 @@
 //! What each wait waits for, and the chains that follow from that.
 //!
-//! A row or file stores one reason, which names its object. The reports show that object, and the rules of order ask
-//! [`Needs`] before they hold a change back. Only they ever yield: a hold, a deletion before a directory is opened, and
-//! ignore rules on their way are needs.
+//! Rules of order make a change wait for an earlier large file. But that file may itself need the change, for example
+//! to get its name free, and the two would wait for each other. So a row or file stores one reason, which names what it
+//! waits for, and the rules of order ask [`Needs`] before they hold a change back. Reports show the same chains.
+//!
+//! Only rules of order ever yield. A hold for a person's approval, a deletion before its directory is made readable,
+//! and ignore rules on their way protect data, so they count as needs.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,9 +28,9 @@ const ENTRIES_MAX: usize = 64;
 pub(in crate::engine) enum Tie {
     /// It cannot go first, or must not.
     Need,
-    /// A rule of order that has a bound.
+    /// A rule of order with a time limit.
     Bounded,
-    /// A rule of order without one.
+    /// A rule of order without a time limit, such as `order=strict`. It has to yield, or a cycle would never end.
     Strict,
 }
 
@@ -52,14 +55,17 @@ impl Needs {
 }
 
 impl Engine {
-    /// The rows that a row waits for, through any number of others, except those that are merely earlier.
+    /// The rows that a row waits for, through any number of others. A row that is awaited only by a strict rule is
+    /// merely earlier, and is left out. The search still goes on through it, since what it needs holds up the whole
+    /// chain.
     pub(in crate::engine) fn needed_by(&self, row: LocalId) -> Result<BTreeSet<LocalId>, Fatal> {
         let mut needed = BTreeSet::new();
         let mut met = BTreeSet::new();
+        // Each item says whether it is *taken along*: needed by a large file that is on offer to the other nodes.
         let mut open = vec![(PendingItem::Row(row), false)];
         while let Some((item, is_taken_along)) = open.pop() {
             let (tie, awaited) = self.awaited_by(item)?;
-            // No order holds back what an offered file needs, so such a wait is about to end.
+            // No rule of order holds back what an offered file needs, so such a wait is about to end and leads nowhere.
             if is_taken_along && tie != Tie::Need {
                 continue;
             }
@@ -93,6 +99,8 @@ impl Engine {
     fn awaited_by_row(&self, id: LocalId) -> Result<(Tie, Vec<PendingItem>), Fatal> {
         let blocker = match self.pending.reason(id) {
             Some(Wait::Queued(Some(blocker))) => blocker,
+            // It may be in quarantine, or below a directory that is. Then it depends on a placing, as an unsettled row
+            // does.
             Some(Wait::Look { .. } | Wait::Quarantined(Quarantined::ForName { .. })) => {
                 Blocker::Unsettled
             }
@@ -111,12 +119,14 @@ impl Engine {
                 (Tie::Need, self.pending.awaited_deletions(id).iter().rev().copied().collect())
             }
             Blocker::Rules => (Tie::Need, self.sightings.ignoring.edited_rows()),
+            // `here` is the large file, or a directory with such files.
             Blocker::LargeFile(Some(here)) => {
                 (Tie::Bounded, self.order.going_out.under_way_at(here))
             }
             Blocker::Link(other) | Blocker::NewName(other) => (Tie::Bounded, vec![other]),
             Blocker::StrictOrder(Some(other)) => (Tie::Strict, vec![other]),
             Blocker::Commits => (Tie::Strict, self.unsent_in_round_of(id)),
+            // These name no other work, so the chain ends here.
             Blocker::LargeFile(None)
             | Blocker::StrictOrder(None)
             | Blocker::RateLimit(_)
@@ -127,6 +137,7 @@ impl Engine {
             | Blocker::HistoryRoom
             | Blocker::Repeats { .. } => (Tie::Need, Vec::new()),
         };
+        // A list may include the row itself, such as that of the edited ignore files.
         rows.retain(|other| *other != id);
         Ok((tie, rows.into_iter().map(|row| self.work_of(row)).collect::<Result<_, _>>()?))
     }
@@ -134,9 +145,13 @@ impl Engine {
     fn awaited_by_file(&self, id: FileId) -> Result<(Tie, Vec<PendingItem>), Fatal> {
         let (tie, files) = match self.inbound.stuck.get(id) {
             Some(WaitReason::Row(row)) => {
-                let work = Some(self.work_of(*row)?).filter(|it| *it != PendingItem::File(id));
-                return Ok((Tie::Need, vec![work.unwrap_or(PendingItem::Row(*row))]));
+                let work = self.work_of(*row)?;
+                // A file that waits for its own row does not wait for its own placing.
+                let awaited =
+                    if work == PendingItem::File(id) { PendingItem::Row(*row) } else { work };
+                return Ok((Tie::Need, vec![awaited]));
             }
+            // A directory waits for the files that the log has removed from it.
             Some(WaitReason::RemovalsFirst) if let Some(local) = self.row_of(id)? => {
                 let rows = self.behind_below(local)?.into_keys();
                 return Ok((
@@ -146,7 +161,8 @@ impl Engine {
             }
             Some(WaitReason::DirectoryFirst) => {
                 let mut above = self.files_above(id)?;
-                above.retain(|it| self.inbound.unplaced.since_of(*it).is_some());
+                // Of the directories above its new place, it waits for those that have yet to be placed.
+                above.retain(|directory| self.inbound.unplaced.since_of(*directory).is_some());
                 (Tie::Need, above)
             }
             Some(WaitReason::Later(here) | WaitReason::BehindLargeFile(here)) => {
@@ -158,7 +174,8 @@ impl Engine {
         Ok((tie, files.into_iter().map(PendingItem::File).collect()))
     }
 
-    /// What has to happen to a row: its local change, or else the placing of its file.
+    /// What has to happen to a row next: its local change, or else the placing of its file. A local change comes first,
+    /// since placing waits for it.
     fn work_of(&self, row: LocalId) -> Result<PendingItem, Fatal> {
         Ok(match self.file_of(row)? {
             Some(file)
@@ -171,7 +188,8 @@ impl Engine {
         })
     }
 
-    /// The placing that brings a row back from quarantine, where it can be neither read nor offered.
+    /// The placing that brings a row back from quarantine, where it can be neither read nor offered. A row is *evicted*
+    /// to there, with all below it, while another file needs its name.
     fn evicted_above(&self, mut id: LocalId) -> Result<Option<PendingItem>, Fatal> {
         for _ in 0..DEPTH_MAX {
             let Some(row) = self.tables()?.shared(id)? else { break };
@@ -183,7 +201,7 @@ impl Engine {
         Ok(None)
     }
 
-    /// An entry of a directory for which work is pending.
+    /// An entry of a directory for which work is pending, to name as the reason why the directory cannot be removed.
     pub(in crate::engine) fn busy_entry_of(
         &self,
         directory: LocalId,

@@ -1,4 +1,10 @@
-//! Which changes of the log wait for large files on their way into this disk. The rules are in [`super`].
+//! Decides which changes of the log wait for large files on their way into this disk.
+//!
+//! The bytes of a small file come with its entry, but those of a large one may have to be fetched. A later small change
+//! would overtake it, and programs would see an index, a link or a git ref before the files that it names. So a change
+//! waits for a second for any earlier large file, and longer for one that it leads to ([`super`] has the limits). Under
+//! the rule `order=strict` it waits without a limit. A change of a service waits only for the files of its *zone*, the
+//! service's directory.
 //!
 //! Under `order=strict`, deletions come last. An index that changes again while it waits moves to the end, and until it
 //! is placed this disk has the old one, which names the deleted files.
@@ -20,7 +26,8 @@ use crate::engine::state::Engine;
 use crate::placed::LocalId;
 
 impl Engine {
-    /// Notes the result of an attempt to place a file.
+    /// Notes the result of an attempt to place a file. `waits` is `None` if it was placed. Later changes wait for it
+    /// only as long as it is its content that is missing.
     pub(in crate::engine) fn note_content_wait(
         &mut self,
         id: FileId,
@@ -40,13 +47,14 @@ impl Engine {
         Ok(())
     }
 
-    /// Notes that a file lacks its content.
+    /// Notes that a file lacks its content, so that later changes wait for it.
     pub(super) fn comes_in(&mut self, id: FileId) -> Result<(), Fatal> {
-        // A new file is missing since its creation, whatever versions it had since.
+        // A file without a row is new on this disk. It is missing since its creation, whatever versions it had since.
         let record = self.row_of(id)?.map_or(Ok(None), |_| self.index.record(id))?;
         let since = record.as_ref().map_or(id.index, Record::made);
         let zone = self.zone_of_file(id)?;
         self.order.coming_in.expect(id, since.get(), zone);
+        // A standby needs the files of a service for a takeover, so their fetches go ahead of others.
         if zone.is_service()
             && let Some(content) = content_of(self.index.record(id)?.as_ref())
         {
@@ -68,18 +76,23 @@ impl Engine {
         if let Some(earlier) = self.strictly_before(id)? {
             return Ok(Some(WaitReason::StrictOrder(earlier)));
         }
+        // A link that waits for its new target still leads to this deleted file, and would lead nowhere.
         if let Some(link) = self.link_to_deleted_file(id)? {
             return Ok(Some(WaitReason::BehindLargeFile(link)));
         }
+        // A large file is to take over its name, which would be missing until that has arrived.
         if let Some(heir) = self.heir_coming_in(id)? {
             return Ok(Some(WaitReason::BehindLargeFile(heir)));
         }
+        // A link that is changed again and again, each time to new large files, must be placed at some time.
         if self.is_link_overdue(id) {
             return Ok(None);
         }
-        // A file without its content asks for it at once; only the others wait.
+        // No large file is on its way, and no earlier change still waits for one.
         let is_idle =
             self.order.coming_in.is_idle() && !self.inbound.stuck.is_any_held_up_before(id);
+        // A file that was moved out of the folder must come back without delay. A file that lacks its own content has
+        // to get as far as requesting it, or the fetches would run one after the other.
         if is_idle || self.is_aside(id)? || self.lacks_bytes(id)? {
             return Ok(None);
         }
@@ -103,9 +116,11 @@ impl Engine {
         Ok(self.inbound.stuck.held_up_in(repository, id))
     }
 
-    /// A file could not be placed. If it waits for a large file, so do the later changes of its repository.
+    /// A file could not be placed. If it waits for a large file, so do the later changes of its git repository, or a
+    /// ref could arrive before its objects.
     pub(in crate::engine) fn note_wait_in_repository(&mut self, id: FileId) -> Result<(), Fatal> {
-        // A deletion may be waiting for such a change, and nothing depends on it.
+        // A deleted file, which has no record, holds nothing up: it may be waiting for such a later change itself, and
+        // nothing depends on it.
         if let Some(WaitReason::Later(_) | WaitReason::BehindLargeFile(_)) =
             self.inbound.stuck.get(id)
             && self.index.record(id)?.is_some()
@@ -122,8 +137,9 @@ impl Engine {
         let zone = self.zone_of_file(id)?;
         let mut recent = self.order.coming_in.recent(self.clock.now_ms).map(|(file, _)| file);
         let first = recent.find(|file| self.comes_into(zone, *file));
+        // Two candidates are enough: the oldest recent transfer, and the first file that waits for one.
         for earlier in first.into_iter().chain(self.inbound.stuck.later(1)) {
-            // Within one change the order is not known.
+            // Within one entry the order is not known, so a file of the same entry counts as earlier.
             if earlier != id
                 && zone.covers(self.zone_of_file(earlier)?)
                 && self.order_of(earlier)?.is_some_and(|earlier| earlier <= own)
@@ -139,7 +155,8 @@ impl Engine {
         self.order.coming_in.get(file).is_some_and(|(_, its)| zone.covers(its))
     }
 
-    /// Whether a file may still wait for earlier changes. A link always may.
+    /// Whether a file may still wait for earlier changes. That is limited for each file, so that a busy one gets
+    /// placed. A link always may: it often publishes the files before it, and `is_link_overdue` is its limit.
     fn may_wait_in_order(&mut self, id: FileId) -> Result<bool, Fatal> {
         if self.order.may_wait_in_order(id, self.clock.now_ms) {
             return Ok(true);
@@ -148,11 +165,12 @@ impl Engine {
         Ok(record.is_some_and(|record| matches!(record.body, Body::Symlink { .. })))
     }
 
-    /// The file for which one has to wait because of `order=strict`.
+    /// The file for which another has to wait because of `order=strict`; `None` if it need not.
     fn strictly_before(&mut self, id: FileId) -> Result<Option<FileId>, Fatal> {
         if self.index.rules().is_empty() || self.is_aside(id)? {
             return Ok(None);
         }
+        // `turn` is its place among the strict changes. It waits for the contents of all entries up to `entry`.
         let (turn, entry) = if let Some(record) = self.index.record(id)? {
             let kind = if record.body == Body::Directory { Kind::Directory } else { Kind::File };
             let local = self.row_of(id)?;
@@ -171,19 +189,19 @@ impl Engine {
             if !self.is_strict_row(local)? {
                 return Ok(None);
             }
-            // After a start, the entry of a deletion is not known.
-            let since = self.inbound.unplaced.since_of(id).filter(|it| *it > Index::ZERO);
+            // A deletion gets the last turn. After a start its entry is not known, so it waits for all contents.
+            let since = self.inbound.unplaced.since_of(id).filter(|since| *since > Index::ZERO);
             (Index::MAX, since.unwrap_or(Index::MAX))
         };
         let zone = self.zone_of_file(id)?;
         let inbound = &self.inbound;
         let order = &mut self.order;
         // Files that were not tried yet may turn out to lack their content.
-        let next = inbound
-            .unplaced
-            .first(1)
-            .pop()
-            .filter(|it| inbound.unplaced.since_of(*it).is_some_and(|since| since <= entry));
+        let next =
+            inbound.unplaced.first(1).pop().filter(|file| {
+                inbound.unplaced.since_of(*file).is_some_and(|since| since <= entry)
+            });
+        // Strict changes are placed one after the other, so only the first of a zone looks for large files.
         if !order.strict.enter(id, turn, zone) {
             return Ok(order.strict.first(zone));
         }
@@ -203,6 +221,7 @@ impl Engine {
                 break;
             }
             self.try_place(id)?;
+            // It still waits, and so do all behind it.
             if self.order.strict.first(zone) == Some(id) {
                 break;
             }
@@ -231,13 +250,14 @@ impl Engine {
         Ok(Some(self.index.record(id)?.map_or(since, |record| record.changed)))
     }
 
-    /// Whether a thing is out of the folder until its name is free. It must not be missing for longer than needed.
+    /// Whether a file was moved to quarantine until its name is free. It must not be missing for longer than needed.
     pub(in crate::engine) fn is_aside(&self, id: FileId) -> Result<bool, Fatal> {
         let Some(local) = self.row_of(id)? else { return Ok(false) };
         Ok(self.row(local)?.is_some_and(|row| row.parent == LocalId::QUARANTINE))
     }
 
-    /// What a file of the log leads to, as [`Self::leads_to`].
+    /// The files and directories whose large files a change must not get ahead of: its git repository, the target of a
+    /// link, and a directory itself if its rename or new mode would publish it incomplete.
     fn file_leads_to(&self, id: FileId) -> Result<Vec<FileId>, Fatal> {
         let mut all: Vec<_> = self.repository_of_file(id)?.into_iter().collect();
         let Some(record) = self.index.record(id)? else { return Ok(all) };
@@ -254,7 +274,7 @@ impl Engine {
         Ok(all)
     }
 
-    /// Whether a thing of the log stands on this disk, elsewhere or with another mode.
+    /// Whether this disk has a file of the log already, but at another place or with other attributes.
     fn is_elsewhere(&self, id: FileId, record: &Record) -> Result<bool, Fatal> {
         let Some(local) = self.row_of(id)? else { return Ok(false) };
         let base = self.row(local)?.and_then(|row| row.base);
@@ -275,7 +295,8 @@ impl Engine {
         Ok(above)
     }
 
-    /// The topmost git repository above a file in the log; on this disk, if the log has deleted the file.
+    /// The topmost git repository above a file in the log; on this disk, if the log has deleted the file. A repository
+    /// is a directory named `.git`, or one with git's entries, such as a bare one.
     pub(in crate::engine) fn repository_of_file(
         &self,
         id: FileId,

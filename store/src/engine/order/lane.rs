@@ -1,4 +1,17 @@
 //! The large files that travel in one direction, and for how long changes have waited for them.
+//!
+//! Later changes wait for a large file, so that other hosts do not see an index or a link before the file that it
+//! names. There is one *lane* for the way to the log and one for the way into this disk. A lane answers three kinds of
+//! waits:
+//!
+//! | a change waits for | limit | asks |
+//! |---|---|---|
+//! | any earlier large file | [`ORDER_MS`] | `recent` |
+//! | the large files that it leads to, as a link does | [`WAIT_MS`] | `holds_back` |
+//! | any earlier large file, under the rule `order=strict` | none | `up_to` |
+//!
+//! The limits exist because a content that never arrives must not hold back everything. For the same reason, no limit
+//! begins anew when a file changes again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +22,7 @@ use super::{ORDER_MS, WAIT_MS};
 /// A large file that has not arrived, with what its direction has to know of it.
 #[derive(Debug)]
 struct LargeFile<T, Detail> {
-    /// Its place for the changes that wait without a bound. It stays when a transfer begins anew.
+    /// Its place for the changes that wait without a limit. It stays when a transfer begins anew.
     turn: u64,
     detail: Detail,
     transfer: Option<Transfer<T>>,
@@ -18,25 +31,29 @@ struct LargeFile<T, Detail> {
 /// The current attempt to bring a file over. Changes with a bound wait only for this.
 #[derive(Debug)]
 struct Transfer<T> {
-    /// When it began, in milliseconds and by a counter.
+    /// When it began, in milliseconds, and a counter that orders the transfers of one millisecond.
     began: (u64, u64),
     /// The directories above the file.
     above: Vec<T>,
 }
 
-/// Large files on their way, and the links that wait for them.
+/// Large files on their way, and the links that wait for them. `T` identifies a file or directory, and `Detail` is what
+/// the direction keeps about each file.
 #[derive(Debug)]
 pub(super) struct Lane<T, Detail> {
     files: BTreeMap<T, LargeFile<T, Detail>>,
+    /// All files by their turns.
     turns: BTreeSet<(u64, T)>,
     /// The files by the beginning of their transfers.
     order: BTreeMap<(u64, u64), T>,
-    /// The number of files below each directory.
+    /// The number of transfers below each directory.
     below: BTreeMap<T, usize>,
     /// The files and directories that changes wait for, however often these files change.
     held_back: BTreeMap<T, HeldBack>,
-    /// The links that wait to be changed: the path to which each still leads, and since when it waits.
+    /// The links that wait to be changed: the path to which each still leads, and since when it waits. That path must
+    /// not be deleted meanwhile, or the link would lead nowhere.
     links: BTreeMap<T, (RelPath, u64)>,
+    /// The counter for the beginnings of transfers.
     next: u64,
 }
 
@@ -58,7 +75,7 @@ impl<T, Detail> Default for Lane<T, Detail> {
 #[derive(Clone, Copy, Debug)]
 struct HeldBack {
     since_ms: u64,
-    /// The time of the last check.
+    /// When a change last asked about it.
     asked_ms: u64,
 }
 
@@ -88,7 +105,9 @@ impl<T: Copy + Ord, Detail: Copy> Lane<T, Detail> {
 
     /// Begins the transfer of an expected file, unless it has one.
     pub(super) fn set_off(&mut self, id: T, above: Vec<T>, now_ms: u64) {
-        let Some(file) = self.files.get_mut(&id).filter(|it| it.transfer.is_none()) else { return };
+        let Some(file) = self.files.get_mut(&id).filter(|file| file.transfer.is_none()) else {
+            return;
+        };
         self.next += 1;
         let began = (now_ms, self.next);
         for directory in &above {
@@ -114,7 +133,8 @@ impl<T: Copy + Ord, Detail: Copy> Lane<T, Detail> {
         }
     }
 
-    /// Ends the transfer of a file. It keeps its turn.
+    /// Ends the transfer of a file. It keeps its turn, since it is still to come, and changes without a limit go on
+    /// waiting for it.
     pub(super) fn stop(&mut self, id: T) {
         let transfer = self.files.get_mut(&id).and_then(|file| file.transfer.take());
         let Some(Transfer { began, above }) = transfer else { return };
@@ -129,7 +149,8 @@ impl<T: Copy + Ord, Detail: Copy> Lane<T, Detail> {
         }
     }
 
-    /// The files that later changes still wait for, in order, and when their ways began.
+    /// The files whose transfers began less than [`ORDER_MS`] ago, in order, each with that time. Any later change
+    /// waits for these.
     pub(super) fn recent(&self, now_ms: u64) -> impl Iterator<Item = (T, u64)> + '_ {
         let from = (now_ms + 1).saturating_sub(ORDER_MS);
         self.order.range((from, 0)..).map(|((began_ms, _), id)| (*id, *began_ms))
@@ -139,9 +160,11 @@ impl<T: Copy + Ord, Detail: Copy> Lane<T, Detail> {
     /// and again starts its way anew each time, but this does not prolong the wait.
     pub(super) fn holds_back(&mut self, here: T, now_ms: u64) -> bool {
         if !self.is_under_way(here) && !self.below.contains_key(&here) {
+            // Everything has arrived, so the next large file here gets the full wait.
             self.held_back.remove(&here);
             return false;
         }
+        // An item stays as long as changes ask about it, even after its wait is over. Otherwise that would begin anew.
         self.held_back.retain(|_, held| now_ms < held.asked_ms.saturating_add(2 * WAIT_MS));
         let new = HeldBack { since_ms: now_ms, asked_ms: now_ms };
         let held = self.held_back.entry(here).or_insert(new);
@@ -149,13 +172,18 @@ impl<T: Copy + Ord, Detail: Copy> Lane<T, Detail> {
         now_ms < held.since_ms.saturating_add(WAIT_MS)
     }
 
-    /// As [`Self::holds_back`], and after that for as long as one of the files that were waited for still `travels`.
+    /// Whether a rename or deletion waits for its *heir*, the large file or directory that takes over its name. The
+    /// name would be missing until the heir arrives. So this wait outlasts [`Self::holds_back`], for as long as an
+    /// awaited file still `travels`.
     pub(super) fn holds_name(&mut self, heir: T, now_ms: u64, travels: impl Fn(T) -> bool) -> bool {
         if self.holds_back(heir, now_ms) {
             return true;
         }
         let Some(held) = self.held_back.get(&heir) else { return false };
-        let is_below = |file: &T| self.transfer(*file).is_some_and(|it| it.above.contains(&heir));
+        let is_below =
+            |file: &T| self.transfer(*file).is_some_and(|transfer| transfer.above.contains(&heir));
+        // Transfers that began after the limit do not count, or a directory that keeps getting files would never
+        // arrive.
         let mut awaited = self.order.range(..(held.since_ms.saturating_add(WAIT_MS), 0));
         awaited.any(|(_, file)| (*file == heir || is_below(file)) && travels(*file))
     }
@@ -164,6 +192,7 @@ impl<T: Copy + Ord, Detail: Copy> Lane<T, Detail> {
         self.order.values().copied()
     }
 
+    /// Whether any transfer is under way.
     pub(super) fn has_files(&self) -> bool {
         !self.order.is_empty()
     }
@@ -191,7 +220,8 @@ impl<T: Copy + Ord, Detail: Copy> Lane<T, Detail> {
         self.links.get(&link).is_some_and(|(_, since_ms)| now_ms >= since_ms + WAIT_MS)
     }
 
-    /// A link that leads to a path, below it, or to a directory above it.
+    /// A waiting link that the deletion of a path would break: it leads to that path, below it, or to a directory above
+    /// it. A link that is overdue holds back no deletion.
     pub(super) fn link_to(&self, path: &RelPath, now_ms: u64) -> Option<T> {
         let found = self.links.iter().find(|(_, (to, since_ms))| {
             now_ms < since_ms + WAIT_MS && (to.is_within(path) || path.is_within(to))
@@ -204,12 +234,14 @@ impl<T: Copy + Ord, Detail: Copy> Lane<T, Detail> {
         if !self.below.contains_key(&here) {
             return vec![here];
         }
-        let is_below = |file: &T| self.transfer(*file).is_some_and(|it| it.above.contains(&here));
+        let is_below =
+            |file: &T| self.transfer(*file).is_some_and(|transfer| transfer.above.contains(&here));
         self.order.values().copied().filter(is_below).collect()
     }
 }
 
-/// The path that a symbolic link leads to, if it is in the folder.
+/// The path that a symbolic link in `directory` leads to, by its text alone; `None` if that is absolute or leaves the
+/// folder.
 pub(in crate::engine) fn target(directory: &RelPath, target: &[u8]) -> Option<RelPath> {
     let mut path = directory.clone();
     for part in target.split(|byte| *byte == b'/') {

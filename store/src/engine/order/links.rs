@@ -1,9 +1,12 @@
-//! Keeps symbolic links from leading nowhere (P10): a target is deleted after the link has left it, and renamed into place
+//! Keeps symbolic links from leading nowhere: a target is deleted after the link has left it, and renamed into place
 //! before the link comes.
 //!
 //! A web site often switches to a new release by changing a link, and then deletes the old release. The link has to
 //! wait for large files of the new release. Without this rule the deletions would overtake it, and it would lead
 //! nowhere.
+//!
+//! So each direction, out to the log and into this disk, lists the links that wait, with their former targets. A link
+//! waits for a limited time in all, so that one which keeps changing is not held back for ever.
 
 use pickbox_types::name::RelPath;
 use pickbox_types::record::{Body, FileId, Record};
@@ -16,7 +19,8 @@ use crate::engine::state::Engine;
 use crate::placed::LocalId;
 
 impl Engine {
-    /// Notes whether a row waits to be proposed. Returns whether it may go on waiting.
+    /// Notes whether a row waits for large files before it is proposed. Returns whether it is to wait: as `waits` says,
+    /// except for a link that has waited for the longest time allowed.
     pub(in crate::engine) fn link_waits_out(
         &mut self,
         id: LocalId,
@@ -24,6 +28,7 @@ impl Engine {
     ) -> Result<bool, Fatal> {
         let to = if waits { self.led_to_by(id)? } else { None };
         let Some(to) = to else {
+            // It does not wait, or the log has no link there whose target needs protection.
             self.order.going_out.link_is_done(id);
             return Ok(waits);
         };
@@ -31,19 +36,22 @@ impl Engine {
         Ok(!self.order.going_out.is_link_overdue(id, self.clock.now_ms))
     }
 
-    /// Notes that a row was compared with the log.
+    /// Notes that a row was compared with the log. If it is not ahead, the log has the same link as this disk, and the
+    /// former target may be deleted.
     pub(in crate::engine) fn link_is_compared(&mut self, id: LocalId, is_ahead: bool) {
         if !is_ahead {
             self.order.going_out.link_is_done(id);
         }
     }
 
-    /// Notes whether a file waits to be placed.
+    /// Notes why a file waits to be placed, if it does. A link that waits for large files protects its former target.
     pub(in crate::engine) fn link_waits_in(
         &mut self,
         id: FileId,
         why: Option<&WaitReason>,
     ) -> Result<(), Fatal> {
+        // These are the two waits for large files that deletions could overtake. Under `order=strict` they come last
+        // anyway.
         let waits = matches!(why, Some(WaitReason::BehindLargeFile(_) | WaitReason::Later(_)));
         let local = if waits { self.row_of(id)? } else { None };
         match local.map_or(Ok(None), |local| self.led_to_by(local))? {
@@ -58,7 +66,8 @@ impl Engine {
         self.order.coming_in.link_is_done(id);
     }
 
-    /// Notes that the log changed a link: this disk has the old one until the link is placed.
+    /// Notes that an entry has changed a file. If that is a link which is queued for placing, it counts as waiting from
+    /// now on. Otherwise the deletion of its former target could be placed before the link is first tried.
     pub(in crate::engine) fn link_is_turned(&mut self, touch: &Touched) -> Result<(), Fatal> {
         let is_link = |record: &Record| matches!(record.body, Body::Symlink { .. });
         if touch.after.as_ref().is_some_and(is_link) && self.inbound.unplaced.has_turn(touch.id) {
@@ -77,6 +86,7 @@ impl Engine {
         &self,
         id: LocalId,
     ) -> Result<Option<LocalId>, Fatal> {
+        // Only a deletion waits, and its row has seen no file.
         if !self.order.going_out.has_links() || self.row(id)?.is_none_or(|row| row.seen.is_some()) {
             return Ok(None);
         }
@@ -89,6 +99,7 @@ impl Engine {
         &self,
         id: FileId,
     ) -> Result<Option<FileId>, Fatal> {
+        // Only a deletion waits, and its file has no record.
         if !self.order.coming_in.has_links() || self.index.record(id)?.is_some() {
             return Ok(None);
         }
@@ -97,7 +108,8 @@ impl Engine {
         Ok(path.and_then(|path| self.order.coming_in.link_to(&path, self.clock.now_ms)))
     }
 
-    /// The renamed rows in the outbox on the way to the target of a link, the topmost first.
+    /// The renamed rows in the outbox on the way to the target of a link, the topmost first. They go before the link,
+    /// whose target would not exist without them.
     pub(in crate::engine) fn renamed_on_way_of(
         &self,
         link: LocalId,
@@ -112,6 +124,7 @@ impl Engine {
         for name in path.iter().flat_map(RelPath::names) {
             let Some(next) = self.tables()?.at(at, &name)? else { break };
             at = next;
+            // A link on the way to its own target must not wait for itself.
             if at != link
                 && self.pending.is_queued(at)
                 && let Some(row) = self.row(at)?
@@ -123,7 +136,8 @@ impl Engine {
         Ok(renamed)
     }
 
-    /// Where the link of a row led when disk and log last agreed about it.
+    /// Where the link of a row led when disk and log last agreed about it. The side that has not got the change yet
+    /// still leads there.
     fn led_to_by(&self, id: LocalId) -> Result<Option<RelPath>, Fatal> {
         let Some(row) = self.row(id)? else { return Ok(None) };
         let Some(Body::Symlink { target: to }) = row.base.map(|base| base.view.body) else {

@@ -7,7 +7,7 @@
 //! | change | needs | bound |
 //! |---|---|---|
 //! | any | the large files before it | [`ORDER_MS`]; none under `order=strict` |
-//! | a link, the rename or mode of a directory, anything in a git repository (trap T9) | the large files that it leads to | [`WAIT_MS`] |
+//! | a link, the rename or mode of a directory, anything in a git repository | the large files that it leads to | [`WAIT_MS`] |
 //! | any (`renames`) | the renames before it | as for large files |
 //! | a link (`links`) | the rename that puts its target in place | that of the rename |
 //! | a deletion (`links`) | the change of a link that still leads there | [`WAIT_MS`] |
@@ -17,7 +17,21 @@
 //! direction has one `lane` of large files, which `outgoing` and `incoming` ask. A change that a file needs never waits
 //! for that file because of order ([`chains`]).
 //!
-//! For a change in the directory of a service, only the files and renames of that directory come "before it" (`services`).
+//! For a change in the directory of a service, only the files and renames of that directory come "before it". Such a
+//! directory is a *zone*, and so is the folder as a whole.
+//!
+//! | file | job |
+//! |---|---|
+//! | `lane` | the large files that travel in one direction, and for how long changes have waited for them |
+//! | `outgoing` | which changes of this disk wait before they are proposed |
+//! | `incoming` | which changes of the log wait before they are placed |
+//! | `strict_queue` | the order in which changes under `order=strict` are placed |
+//! | `vacated_names` | keeps a name filled until the file that takes it over has arrived |
+//! | `renames` | keeps later changes behind a rename that waits |
+//! | `links` | keeps symbolic links from leading nowhere |
+//! | `chains` | what each wait waits for, so that no two changes wait for each other |
+//! | `services` | the zone of each pending change |
+//! | `repository_cache` | remembers the git repository around a directory |
 
 pub(super) mod chains;
 mod incoming;
@@ -56,47 +70,53 @@ fn is_git(name: &Name) -> bool {
 /// Large files on their way, out to the log and into this disk.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Order {
-    /// Their turns are milliseconds of this run.
+    /// The large files that this host has to send. Their turns are milliseconds of this run.
     going_out: Lane<LocalId, LastWrite>,
-    /// Their turns are the entries since which they lack their content.
+    /// The files whose contents this host lacks. Their turns are the entries since which it lacks them.
     coming_in: Lane<FileId, Zone>,
     pub(in crate::engine) services: ServiceWork,
-    /// For each zone, the last strict change other than a deletion that was queued behind large files, and when.
+    /// For each zone, the last change under `order=strict`, other than a deletion, that was queued behind large files,
+    /// and when. It may be a package index whose former version names deleted files, so deletions wait for it.
     last_edit: BTreeMap<Zone, (LocalId, u64)>,
     strict: StrictQueue,
     repositories: RepositoryCache,
-    /// Since when files wait for earlier changes.
+    /// Since when files of the log wait for earlier changes before they are placed.
     held_up: BTreeMap<FileId, u64>,
     /// Since when rows of the outbox wait for earlier renames.
     behind_renames: BTreeMap<LocalId, u64>,
     /// Rows that were renamed: the entry that gave each its former name, and since when that is vacant.
     vacated: BTreeMap<LocalId, (Index, u64)>,
-    /// When the outdated ones of these are dropped next.
+    /// When the outdated items of `vacated` are dropped next.
     sweep_ms: u64,
-    /// When the next rename has waited long enough for a second one.
+    /// When the next rename has waited long enough for the second rename of a swap.
     wake_ms: u64,
 }
 
 impl Order {
-    /// The offer of a row is over.
+    /// The transfer of a row's large file to the other nodes has ended. The file keeps its turn, since it may be
+    /// offered again, and strict changes must still wait for it.
     pub(in crate::engine) fn offer_over(&mut self, id: LocalId) {
         self.going_out.stop(id);
     }
 
-    /// How long ago it was first asked for a row that has left the name which the entry `named` gave it. The time of
-    /// the row's entry into the outbox would not do: each change of the row renews that.
+    /// For how long the former name of a renamed row has been vacant, counted from the first call. `named` is the entry
+    /// that gave the row that name. The time of the row's entry into the outbox would not do: each change of the row
+    /// renews that, so its wait might never end.
     fn vacated_for_ms(&mut self, id: LocalId, named: Index, now_ms: u64) -> u64 {
+        // Nothing else removes these items. They are kept well beyond the longest wait, so that none begins anew.
         if now_ms >= self.sweep_ms {
             self.vacated.retain(|_, (_, since_ms)| now_ms < *since_ms + 2 * WAIT_MS);
             self.sweep_ms = now_ms + WAIT_MS;
         }
         let vacated = self.vacated.entry(id).or_insert((named, now_ms));
+        // The earlier rename is in the log, so this is a new one with a wait of its own.
         if vacated.0 != named {
             *vacated = (named, now_ms);
         }
         now_ms.saturating_sub(vacated.1)
     }
 
+    /// Asks for a pass of the engine at this time, unless an earlier one is still to come.
     fn wake_at(&mut self, at_ms: u64, now_ms: u64) {
         self.wake_ms = if self.wake_ms > now_ms { self.wake_ms.min(at_ms) } else { at_ms };
     }
@@ -121,7 +141,8 @@ impl Order {
         self.held_up.remove(&id);
     }
 
-    /// Whether a file may still wait for earlier changes: for [`ORDER_MS`] in all, however often it changes.
+    /// Whether a file may still wait for earlier changes: for [`ORDER_MS`] in all, however often it changes. Otherwise
+    /// a busy file behind a stream of large ones would never be placed.
     fn may_wait_in_order(&mut self, id: FileId, now_ms: u64) -> bool {
         let since_ms = *self.held_up.entry(id).or_insert(now_ms);
         now_ms < since_ms + ORDER_MS

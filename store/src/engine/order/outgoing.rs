@@ -1,4 +1,13 @@
-//! Which changes of this disk wait for large files on their way to the log. The rules are in [`super`].
+//! Decides which changes of this disk wait for large files on their way to the log.
+//!
+//! A large file is *offered* to the other nodes, and is proposed only when a majority holds it. A later small change
+//! would overtake it, and other hosts would see an index, a link or a git ref before the files that it names. So a
+//! change waits for a second for any earlier large file, and longer for one that it leads to ([`super`] has these
+//! bounds). Under the rule `order=strict` it waits without a bound, so there it must never wait for a file that may not
+//! come.
+//!
+//! A large file's *turn* is the time since which the log lacks it. A change of a service waits only for the files of
+//! its *zone*, the service's directory.
 
 use pickbox_types::content_id::INLINE_BYTES_MAX;
 use pickbox_types::name::{DEPTH_MAX, RelPath};
@@ -33,7 +42,8 @@ pub(super) struct LastWrite {
 }
 
 impl Engine {
-    /// Notes that the large file of a row is to be sent.
+    /// Notes that the large file of a row is to be sent. Strict changes wait for it from now on, even before its offer
+    /// begins.
     pub(in crate::engine) fn note_unsent(&mut self, id: LocalId) -> Result<(), Fatal> {
         if let Some(stat) = self.seen_stat(id)?.filter(|stat| stat.size > INLINE_BYTES_MAX) {
             self.note_zone(id)?;
@@ -42,9 +52,11 @@ impl Engine {
         Ok(())
     }
 
-    /// A file is on offer to the other nodes.
+    /// Notes that the file of a row is on offer to the other nodes, or rests until its next offer.
     pub(in crate::engine) fn goes_out(&mut self, id: LocalId) -> Result<(), Fatal> {
         if self.databases.keeps_changing(id, self.clock.now_ms) {
+            // A busy database is on its way nearly all the time, and would delay every edit. So the waits with a bound
+            // leave it out.
             return self.note_unsent(id);
         }
         self.sets_off(id)
@@ -61,7 +73,8 @@ impl Engine {
         Ok(())
     }
 
-    /// A file keeps its turn until the log has a content of it.
+    /// Gives a large file its turn, and notes its last write. It keeps the turn until the log has a content of it, so
+    /// another write does not release the changes that wait for it.
     fn give_turn(&mut self, id: LocalId, stat: Stat) {
         // A walk finds files in no order, so all of them count as earlier.
         let at_ms = if self.knows_order() { self.clock.now_ms } else { 0 };
@@ -74,7 +87,8 @@ impl Engine {
         self.order.going_out.expect(id, turn, write);
     }
 
-    /// The place of a large file among the others: a total order, so that no two wait for each other.
+    /// The place of a large file among the others, by its last write. This is a total order, so no two wait for each
+    /// other.
     fn rank(&self, id: LocalId) -> Option<(u64, Time, LocalId)> {
         let (_, write) = self.order.going_out.get(id)?;
         Some((write.at_ms, write.stat.ctime, id))
@@ -86,16 +100,22 @@ impl Engine {
         id: LocalId,
     ) -> Result<Option<Blocker>, Fatal> {
         let blocker = self.held_back_by(id)?;
+        // A link that has waited for too long in all goes, whatever would hold it back.
         Ok(if self.link_waits_out(id, blocker.is_some())? { blocker } else { None })
     }
 
+    /// The wait with a bound that applies to a row, if any.
     fn held_back_by(&mut self, id: LocalId) -> Result<Option<Blocker>, Fatal> {
         if !self.has_scanned() && self.is_young_link(id)? {
+            // The first walk may still find large files in the link's target.
             return Ok(Some(Blocker::LargeFile(None)));
         }
+        // It is a large file itself, for which the others wait.
         if self.pending.is_offered(id) {
             return Ok(None);
         }
+        // A rename or deletion waits for the large file that takes over its name. So does a link whose target such a
+        // rename puts in place.
         for row in [id].into_iter().chain(self.renamed_on_way_of(id)?) {
             if let Some(blocker) = self.wait_for_heir(row)? {
                 return Ok(Some(blocker));
@@ -116,25 +136,27 @@ impl Engine {
         Ok(None)
     }
 
-    /// Whether a row is a link that was changed lately. Until the first walk is over, its target may be unknown.
+    /// Whether a row is a link that was queued less than [`WAIT_MS`] ago.
     fn is_young_link(&self, id: LocalId) -> Result<bool, Fatal> {
         let body = self.row(id)?.and_then(|row| row.seen).and_then(|seen| seen.body);
         let since_ms = self.pending.queued_ms(id).unwrap_or_default();
         Ok(matches!(body, Some(Body::Symlink { .. })) && self.clock.now_ms < since_ms + WAIT_MS)
     }
 
-    /// The large file on its way after which a row was changed, if it still has to wait for it.
+    /// The large file whose offer began before a row was queued, and so recently that the row still waits for it.
     pub(in crate::engine) fn large_file_before(&self, id: LocalId) -> Option<LocalId> {
         let mut recent = self.order.going_out.recent(self.clock.now_ms);
-        let (first, began_ms) = recent.find(|(it, _)| self.order.services.follows(id, *it))?;
+        let (first, began_ms) = recent.find(|(file, _)| self.order.services.follows(id, *file))?;
         (began_ms <= self.pending.queued_ms(id)?).then_some(first)
     }
 
-    /// The rows that a row leads to: the target of a link, a directory itself for the files in it, its git repository.
+    /// The rows whose large files a change must not get ahead of: its git repository, the target of a link, and a
+    /// directory itself, whose rename or new mode would publish it incomplete.
     fn leads_to(&self, id: LocalId) -> Result<Vec<LocalId>, Fatal> {
         let Some(row) = self.row(id)? else { return Ok(Vec::new()) };
         let mut all: Vec<_> = self.repository_of_row(id)?.into_iter().collect();
         match row.seen.as_ref().and_then(|seen| seen.body.as_ref()) {
+            // A new directory must not wait for the files in it, since they need it.
             Some(Body::Directory) if row.base.is_some() => all.push(id),
             Some(Body::Symlink { target: to }) => {
                 let directory = self.path_of_row(row.parent)?;
@@ -147,7 +169,8 @@ impl Engine {
         Ok(all)
     }
 
-    /// Whether changes are reported in the order in which they were made.
+    /// Whether changes are reported in the order in which they were made. That is not so during the first walk, or the
+    /// walk after lost events.
     pub(in crate::engine) fn knows_order(&self) -> bool {
         self.has_scanned() && self.sightings.after_loss == Walk::Done
     }
@@ -158,7 +181,8 @@ impl Engine {
         policy.order == SendOrder::Strict
     }
 
-    /// Whether `order=strict` applies to a row, at its path on this disk or in the log.
+    /// Whether `order=strict` applies to a row, at its path on this disk or in the log. A rename out of a strict
+    /// directory is a change of that directory too.
     pub(in crate::engine) fn is_strict_row(&self, id: LocalId) -> Result<bool, Fatal> {
         if self.index.rules().is_empty() {
             return Ok(false);
@@ -168,12 +192,13 @@ impl Engine {
         Ok(self.path_of_row(id)?.iter().chain(&logged).any(|path| self.is_strict(path, kind)))
     }
 
-    /// Notes that an edit was queued. If it is an index that waits, the other nodes keep an older one meanwhile, and
-    /// deletions must not remove what that one names.
+    /// Notes that an edit was queued. If it is an index, such as that of a package repository, and has to wait, the
+    /// other nodes keep an older one meanwhile. Deletions must not remove what that one names.
     pub(in crate::engine) fn note_strict_edit(&mut self, id: LocalId) -> Result<(), Fatal> {
         let now_ms = self.clock.now_ms;
         let waits = self.order.going_out.expects_any() || !self.knows_order();
         if waits && self.is_strict_row(id)? {
+            // Deletions outside all services wait for the edits of services too.
             for zone in [Zone::Folder, self.order.services.zone(id)] {
                 self.order.last_edit.insert(zone, (id, now_ms));
             }
@@ -185,10 +210,12 @@ impl Engine {
         self.order.last_edit.get(&self.order.services.scope(id)).copied()
     }
 
-    /// The strict edit that has to be proposed before the deletion of a row.
+    /// The strict edit that has to be proposed before the deletion of a row, because its former version may name the
+    /// deleted file.
     pub(in crate::engine) fn edit_before(&self, id: LocalId) -> Result<Option<LocalId>, Fatal> {
         let Some((edit, _)) = self.last_edit_for(id) else { return Ok(None) };
 
+        // The edit is still unsent and has not become a deletion itself, and the row is a deletion under the rule.
         let waits = self.pending.is_queued(edit)
             && self.seen_stat(edit)?.is_some()
             && self.seen_stat(id)?.is_none()
@@ -196,8 +223,8 @@ impl Engine {
         Ok(waits.then_some(edit))
     }
 
-    /// Why the change of a queued row has to wait because of `order=strict`; `None` if it need not. It is drafted for
-    /// the row `top`, and waits for no file that needs either.
+    /// Why the change of a queued row has to wait because of `order=strict`; `None` if it need not. `top` is the row
+    /// for whose sake it is being drafted, which may be itself.
     pub(in crate::engine) fn wait_strictly(
         &self,
         id: LocalId,
@@ -205,33 +232,44 @@ impl Engine {
         needs: &mut Needs,
     ) -> Result<Option<Blocker>, Fatal> {
         let lane = &self.order.going_out;
-        if self.index.rules().is_empty() || !lane.expects_any() && self.knows_order() {
+        // No rule can apply, or it is certain that no large file is unsent.
+        if self.index.rules().is_empty() || (!lane.expects_any() && self.knows_order()) {
             return Ok(None);
         }
         let Some(queued_ms) = self.pending.queued_ms(id) else { return Ok(None) };
-        // Each commit queues a database anew, but its copy stays the same and keeps its turn.
+        // Each commit queues a database anew, but its copy stays the same and keeps its turn. Otherwise it would move
+        // behind newer large files again and again.
         let copied_ms =
             self.databases.held_ms(id).filter(|_| self.contents.snapshots.is_on_offer(id));
         let queued_ms = copied_ms.unwrap_or(queued_ms);
         if self.file_of(id)?.is_none() && !self.is_no_directory(id)? {
-            // A new directory shows nothing.
+            // A new directory shows nothing, and the large files in it need it.
             return Ok(None);
         }
-        if !self.is_strict_row(id)? || self.later_offers(id) >= WAITING_LARGE_MAX {
+        if !self.is_strict_row(id)? {
+            return Ok(None);
+        }
+        // Large files that wait keep their slots for offers. If they took all, the earlier files could never be sent.
+        if self.later_offers(id) >= WAITING_LARGE_MAX {
             return Ok(None);
         }
         if !self.knows_order() {
-            // A full outbox stops the walk.
+            // The walk may still find earlier large files, so the row waits for its end. But a full outbox stops the
+            // walk, which then ends only if rows leave.
             return Ok(self.takes_sightings().then_some(Blocker::StrictOrder(None)));
         }
         let own = self.rank(id);
         let turn = match (own, self.last_edit_for(id)) {
+            // A large file counts from its last write.
             (Some((turn, ..)), _) => turn,
+            // A deletion follows the last strict edit, so it waits for all that this edit waits for.
             (None, Some((_, edit_ms))) if self.seen_stat(id)?.is_none() => queued_ms.max(edit_ms),
             (None, _) => queued_ms,
         };
         let earlier = lane.up_to(turn).filter(|other| self.order.services.follows(id, *other));
         for other in earlier.filter(|other| own.is_none() || self.rank(*other) < own) {
+            // This wait has no bound, so it must not be for a file that may never come, or that itself needs this row
+            // or `top`.
             if other != top
                 && self.is_on_its_way(other)
                 && !needs.has(self, other, id)?
@@ -243,7 +281,8 @@ impl Engine {
         Ok(None)
     }
 
-    /// Whether a row that waits leaves enough of the outbox, and of the slots for offers, to later files.
+    /// Whether a row can afford to wait without a bound. It cannot if the outbox is full, or if it is a large file and
+    /// too many slots for offers are taken: the files that it waits for could then never be sent.
     pub(in crate::engine) fn has_room_to_wait(&self, id: LocalId) -> bool {
         let has_slots = || self.pending.queued_with_majority().count() <= WAITING_LARGE_MAX;
         self.takes_sightings() && (!self.pending.is_offered(id) || has_slots())
@@ -257,16 +296,19 @@ impl Engine {
         later.filter(|other| self.order.services.follows(id, *other)).count()
     }
 
-    /// Whether a large file is complete and can be sent. One that is open, unreadable or keeps changing may never be.
+    /// Whether a large file is complete and can be sent, so that a change may wait for it without a bound.
     fn is_on_its_way(&self, id: LocalId) -> bool {
+        // A service's database waits for the files beside it, so they must not wait for it too.
         if self.is_ordered_database(id) {
             return false;
         }
 
         let is_sent = self.pending.is_offered(id) || self.pending.is_ahead(id);
+        // With a full outbox the watcher's reports are not taken, and a file that is open or unreadable may stay so.
         let is_to_be_read = || {
             self.pending.awaits_look(id) && self.takes_sightings() && self.obstacle(id).is_none()
         };
+        // A file that keeps changing may never be complete.
         self.contents.changing.due_ms(id).is_none() && (is_sent || is_to_be_read())
     }
 
@@ -284,7 +326,7 @@ impl Engine {
         Ok(above)
     }
 
-    /// The topmost git repository above a row.
+    /// The topmost git repository above a row: a directory named `.git`, or one with git's entries, such as a bare one.
     pub(in crate::engine) fn repository_of_row(
         &self,
         id: LocalId,

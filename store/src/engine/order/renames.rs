@@ -1,6 +1,12 @@
-//! Keeps later changes behind a rename that waits for [what may take its former name](super::vacated_names).
+//! Keeps later changes behind a rename that waits.
 //!
-//! Programs put a file in place by a rename, and then write the file that names it.
+//! A rename waits for [a large file that may take its former name](super::vacated_names). But programs put a file in
+//! place by a rename, and then write the file that names it, as git does with an object and a ref. If that later change
+//! went first, other hosts would see a name for a file that they lack.
+//!
+//! So a *draft*, the next proposal in the making, collects the renames that it passes over, and the rows after them
+//! wait too: for [`ORDER_MS`], or for [`WAIT_MS`] in the same git repository. The limits keep a slow transfer from
+//! holding back everything.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +20,7 @@ use crate::placed::LocalId;
 pub(in crate::engine) struct WaitingRenames {
     /// One of them that has waited for less than [`ORDER_MS`].
     recent: Option<LocalId>,
-    /// One of them for each repository that they are in.
+    /// One of them for each git repository that they are in, however long it has waited.
     repositories: BTreeMap<LocalId, LocalId>,
 }
 
@@ -30,14 +36,15 @@ impl Engine {
             if self.clock.now_ms < since_ms + ORDER_MS {
                 waiting.recent = Some(id);
             }
-            waiting
-                .repositories
-                .extend(self.repository_of_row(id)?.map(|repository| (repository, id)));
+            if let Some(repository) = self.repository_of_row(id)? {
+                waiting.repositories.insert(repository, id);
+            }
         }
         Ok(())
     }
 
-    /// The rename among these that a row waits for. However often it changes, it does so only for its bound in all.
+    /// The waiting rename that a row has to stay behind, if any. The limit counts from the row's first such wait,
+    /// however often it changes, so that a busy file is not held back for ever.
     pub(in crate::engine) fn rename_before(
         &mut self,
         id: LocalId,
@@ -45,17 +52,18 @@ impl Engine {
     ) -> Result<Option<LocalId>, Fatal> {
         let repository =
             if waiting.repositories.is_empty() { None } else { self.repository_of_row(id)? };
-        let (rename, most_ms) =
-            match (repository.and_then(|it| waiting.repositories.get(&it)), waiting.recent) {
-                (Some(rename), _) => (*rename, WAIT_MS),
-                (None, Some(rename)) => (rename, ORDER_MS),
-                (None, None) => return Ok(None),
-            };
+        let in_repository = repository.and_then(|repository| waiting.repositories.get(&repository));
+        let (rename, most_ms) = match (in_repository, waiting.recent) {
+            (Some(rename), _) => (*rename, WAIT_MS),
+            (None, Some(rename)) => (rename, ORDER_MS),
+            (None, None) => return Ok(None),
+        };
         // A new directory shows nothing, and may hold what the renames wait for.
         if self.file_of(id)?.is_none() && self.is_directory(id)? {
             return Ok(None);
         }
-        // If it was renamed too, its own wait runs meanwhile.
+        // If this row was renamed too, the call starts the clock of its own wait. Otherwise the waits of a series of
+        // renames would add up.
         self.wait_for_heir(id)?;
         let since_ms = *self.order.behind_renames.entry(id).or_insert(self.clock.now_ms);
         Ok((self.clock.now_ms < since_ms + most_ms).then_some(rename))

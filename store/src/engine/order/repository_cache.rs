@@ -1,7 +1,8 @@
 //! Remembers which git repository a directory of the log lies in, until the next entry is applied.
 //!
-//! While large files are on their way, every file that waits asks this several times, and each answer needs a lookup in
-//! every directory above.
+//! While large files are on their way, the later changes of their repository wait, so that no ref arrives before its
+//! objects. Every file that waits asks for its repository several times, and each answer needs a lookup in every
+//! directory above.
 
 use std::cell::RefCell;
 
@@ -9,10 +10,11 @@ use foldhash::HashMap;
 use pickbox_raft_core::ids::LogPosition;
 use pickbox_types::record::FileId;
 
-/// Directories from which on all are forgotten.
+/// The most directories that are remembered. A full cache is simply emptied, since that only costs new searches.
 const DIRECTORIES_MAX: usize = 1_024;
 
-/// The answers at one position of the log.
+/// The answers at one position of the log, `None` for a directory in no repository. The `RefCell` lets steps that only
+/// read the engine fill it.
 #[derive(Debug, Default)]
 pub(super) struct RepositoryCache(RefCell<(LogPosition, HashMap<FileId, Option<FileId>>)>);
 
@@ -25,13 +27,16 @@ impl RepositoryCache {
         search: impl FnOnce() -> Result<Option<FileId>, E>,
     ) -> Result<Option<FileId>, E> {
         let (known_at, known) = &mut *self.0.borrow_mut();
+        // Any entry may have moved a directory, or made one a repository.
         if std::mem::replace(known_at, position) != position || known.len() >= DIRECTORIES_MAX {
             known.clear();
         }
         if let Some(repository) = known.get(&directory) {
             return Ok(*repository);
         }
-        search().inspect(|repository| _ = known.insert(directory, *repository))
+        let repository = search()?;
+        known.insert(directory, repository);
+        Ok(repository)
     }
 }
 

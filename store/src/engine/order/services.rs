@@ -1,4 +1,8 @@
 //! Knows which pending work is that of a service, and tells the watcher and the content worker where the services are.
+//!
+//! A takeover loses what was not sent, so a service must not wait behind a large file or a burst elsewhere in the
+//! folder. Each service's directory is therefore a *zone*, whose changes wait only for each other. All other changes
+//! are in the zone of the whole folder, and wait for those of services too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,16 +33,20 @@ pub(in crate::engine) struct ZoneRows {
 #[derive(Debug, Default)]
 pub(in crate::engine) struct ServiceWork {
     zones: Zones,
-    /// Those of other writers whose files no program reads on this node.
+    /// The services of other writers whose files no program reads on this node. Their files may be updated in place.
     without_readers: Zones,
-    /// The rows of services. To look up all paths of a full outbox would take longer than a draft.
+    /// The zones of the pending rows of services. To look up all paths of a full outbox for each proposal would take
+    /// longer than to make it.
     rows: HashMap<LocalId, Zone>,
-    /// The services below a directory whose own change is queued. It may make them private, so they keep their places.
+    /// The services below a directory whose own change is queued. That change may make them private, so their files
+    /// must not go ahead of it.
     behind_parents: BTreeSet<Zone>,
-    /// Whether pending work may have come into another zone without changing itself.
+    /// Whether pending work may have come into another zone without changing itself: the services have changed, or a
+    /// directory was moved.
     is_outdated: bool,
-    /// The last request to the watcher, and whether it was refused.
+    /// The last request to the watcher about services.
     focus: WatchFocus,
+    /// Whether the watcher had no room for that request, so that it has to be repeated.
     is_focus_refused: bool,
 }
 
@@ -63,7 +71,8 @@ impl ServiceWork {
         self.rows.get(&id).copied().unwrap_or_default()
     }
 
-    /// The zone whose earlier changes a pending row waits for.
+    /// The zone whose earlier changes a pending row waits for: its own, or the whole folder while a directory above its
+    /// service has a change queued.
     pub(super) fn scope(&self, id: LocalId) -> Zone {
         Some(self.zone(id)).filter(|zone| !self.behind_parents.contains(zone)).unwrap_or_default()
     }
@@ -78,6 +87,7 @@ impl ServiceWork {
         self.focus.is_exclusive
     }
 
+    /// The watcher's queue had no room for the last request about services.
     pub(in crate::engine) fn focus_not_taken(&mut self) {
         self.is_focus_refused = true;
     }
@@ -96,6 +106,8 @@ impl ServiceWork {
 impl Engine {
     /// Takes up the services that the rules and the records name now.
     pub(in crate::engine) fn follow_services(&mut self) {
+        // A directory with one writer counts as a service only if that writer goes with a lock, or the log has a record
+        // of a service there.
         let services = self.index.rules().writers().filter(|(directory, writer)| {
             writer.lock.is_some() || self.index.services().at(directory).is_some()
         });
@@ -109,7 +121,8 @@ impl Engine {
         self.follow_readers();
     }
 
-    /// The services of other writers for which this is known of the readers on this host.
+    /// The services of other writers for which `wanted` is what is known about programs that read their files on this
+    /// host.
     fn services_with(&self, wanted: Readers) -> impl Iterator<Item = RelPath> {
         let name = self.member_name(self.me);
         let rules = self.index.rules();
@@ -122,8 +135,11 @@ impl Engine {
         })
     }
 
-    /// The notices for services whose changed files this host copies whole, although a rule could end that.
+    /// The notices for services whose changed files this host copies whole only because they keep the defaults of an
+    /// older version: a program here may rely on whole files, until the admin says otherwise.
     pub(in crate::engine) fn reader_notices(&self) -> impl Iterator<Item = String> {
+        // The advice is only given where it would help: the log's level allows it, and the service's files travel as
+        // patches, their changed blocks.
         let can_be_ended = |directory: &RelPath| {
             self.index.level() >= Level::UPKEEP
                 && self.index.rules().has_patches(directory, self.index.level())
@@ -140,7 +156,8 @@ impl Engine {
         })
     }
 
-    /// Tells the content worker in which services it may patch the spare of any file.
+    /// Tells the content worker in which services no program reads files on this host. There it may write a new version
+    /// into the *spare* of any file, its kept former version. Elsewhere a reader may still hold pages of that.
     fn follow_readers(&mut self) {
         let zones: Zones = self.services_with(Readers::DeclaredNone).collect();
         if zones != self.order.services.without_readers {
@@ -149,7 +166,8 @@ impl Engine {
         }
     }
 
-    /// Tells the watcher of new services, and whether the outbox has room for other changes.
+    /// Tells the watcher where the services are, and whether to report only their changes. That is so while the outbox
+    /// is full: other changes wait in the watcher then, and those of services must not wait behind them.
     pub(in crate::engine) fn focus_watcher(&mut self) {
         let is_full = self.is_live() && !self.takes_sightings();
         let work = &mut self.order.services;
@@ -172,7 +190,7 @@ impl Engine {
         Ok(self.zone_among([self.path_of_row(id)?, logged]))
     }
 
-    /// The same for a file of the log.
+    /// The zone of a file of the log. One that was moved into or out of a service counts as the service's.
     pub(super) fn zone_of_file(&self, id: FileId) -> Result<Zone, Fatal> {
         if self.order.services.zones.is_empty() {
             return Ok(Zone::Folder);
@@ -181,12 +199,13 @@ impl Engine {
         Ok(self.zone_among([self.index.path_of(id)?, here]))
     }
 
+    /// The service that has one of these paths, or else the whole folder.
     fn zone_among(&self, paths: [Option<RelPath>; 2]) -> Zone {
         let mut zones = paths.into_iter().flatten().map(|path| self.order.services.zones.at(&path));
         zones.find(|zone| zone.is_service()).unwrap_or_default()
     }
 
-    /// A row has a change to send.
+    /// Remembers the zone of a row that has a change to send.
     pub(in crate::engine) fn note_zone(&mut self, id: LocalId) -> Result<(), Fatal> {
         match self.zone_of_row(id)? {
             Zone::Folder => self.order.services.rows.remove(&id),
@@ -206,7 +225,7 @@ impl Engine {
             return Ok(());
         }
         let zone = |row: &Placed| -> Result<_, Fatal> {
-            Ok(self.path_of_row(row.parent)?.map(|it| zones.at(&it.join(&row.name))))
+            Ok(self.path_of_row(row.parent)?.map(|directory| zones.at(&directory.join(&row.name))))
         };
         let has_crossed = zone(before)? != zone(now)?;
         self.order.services.is_outdated |= has_crossed;
@@ -231,8 +250,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Prepares a draft. Returns the queued rows of each service that may go ahead of the others, in order. The
-    /// service with the fewest is first.
+    /// Prepares a proposal. Returns the queued rows of each service that may go ahead of the others, in order. The
+    /// service with the fewest is first, so that a burst in one service does not crowd out the others.
     pub(in crate::engine) fn service_queues(&mut self) -> Result<Vec<ZoneRows>, Fatal> {
         self.update_zones()?;
         let work = &mut self.order.services;
@@ -248,13 +267,14 @@ impl Engine {
             let top = self.resolve_local(&self.order.services.zones.directory(zone))?;
             let parents = top.map_or(Ok(Vec::new()), |top| self.rows_above(top))?;
             if parents.iter().any(|id| self.pending.is_queued(*id)) {
+                // A change of a directory above may make the service's files private, so they stay behind it.
                 self.order.services.behind_parents.insert(zone);
             } else {
                 self.pending.sort_as_queued(&mut rows);
                 free.push(ZoneRows { zone, rows });
             }
         }
-        free.sort_by_key(|it| it.rows.len());
+        free.sort_by_key(|queue| queue.rows.len());
         Ok(free)
     }
 }

@@ -3,6 +3,9 @@
 //! After `mv data data.old; mv new data`, the first rename could arrive at once, and the new file only after its
 //! transfer. So the rename waits for it, and the other hosts show the old file until then, as after an overwrite. The same
 //! holds for a directory, and for the deletions in a directory that is replaced.
+//!
+//! The file or directory that takes over a vacated name is its *heir*. A large file is *offered* to the other nodes
+//! before it is proposed. All waits here end by time or with a transfer.
 
 use pickbox_fs::{FolderError, Found};
 use pickbox_types::content_id::INLINE_BYTES_MAX;
@@ -20,7 +23,8 @@ use crate::placed::{LocalId, Placed};
 
 /// How long the rename of a directory or a large file waits for the second rename of a swap.
 const SWAP_MS: u64 = 100;
-/// The same for a small file, whose renames are many and should be quick.
+/// How long the rename of a small file waits for the second rename of a swap. Such renames are many, and should be
+/// quick.
 const SMALL_SWAP_MS: u64 = 20;
 /// The most renames that are followed when each takes the name that the one before has left.
 const CHAIN_MAX: usize = 16;
@@ -33,6 +37,7 @@ fn is_bulky(stat: &Stat) -> bool {
 impl Engine {
     /// Why the change of a row waits for what has taken its name, or may be about to; `None` if it does not.
     pub(super) fn wait_for_heir(&mut self, id: LocalId) -> Result<Option<Blocker>, Fatal> {
+        // A cluster keeps the behaviour of older versions until its admin raises the level of the log.
         if self.index.level() < Level::RULES {
             return Ok(None);
         }
@@ -47,6 +52,7 @@ impl Engine {
             if self.may_get_heir(at, &row, parent, &name)? {
                 return Ok(Some(Blocker::LargeFile(self.tables()?.at(parent, &name)?)));
             }
+            // The chain ends at a free name, or back at the row itself if the renames form a ring.
             let Some(heir) = self.tables()?.at(parent, &name)?.filter(|heir| *heir != id) else {
                 break;
             };
@@ -58,7 +64,8 @@ impl Engine {
         Ok(None)
     }
 
-    /// The same for something large on its way to the name of a deleted row, or of a deleted directory above it.
+    /// Why a deletion waits: something large is on its way to the name of the deleted row, or of a deleted directory
+    /// above it. The other hosts keep the old files until then.
     fn wait_for_heir_of_deleted(&mut self, id: LocalId) -> Result<Option<Blocker>, Fatal> {
         if !self.order.going_out.has_files() {
             return Ok(None);
@@ -77,7 +84,8 @@ impl Engine {
     fn is_on_its_way_out(&mut self, heir: LocalId) -> Result<bool, Fatal> {
         let now_ms = self.clock.now_ms;
         if self.pending.is_offered(heir) {
-            // A database in use holds no other changes back, so it may not be listed.
+            // A busy database is left off the list of transfers, so that it delays no other changes. As an heir it has
+            // to be on that list.
             self.sets_off(heir)?;
         }
         let going_out = &mut self.order.going_out;
@@ -104,20 +112,26 @@ impl Engine {
         parent: LocalId,
         name: &Name,
     ) -> Result<bool, Fatal> {
+        // If the log has deleted the file, the other hosts have nothing at the name to keep.
         let Some(record) = row.base.as_ref().map_or(Ok(None), |base| self.index.record(base.id))?
         else {
             return Ok(false);
         };
         let directory = self.path_of_row(parent)?.unwrap_or_default();
+        // Nothing can take a name in a directory that is gone.
         if let Err(FolderError::Absent(_)) = self.disk.folder.dir(&directory) {
             return Ok(false);
         }
         let order = &mut self.order;
         let waited_ms = order.vacated_for_ms(id, record.named, self.clock.now_ms);
         let was_bulky = row.seen.as_ref().is_some_and(|seen| is_bulky(&seen.stat));
+        // The second rename of a swap may not have happened yet, so each rename waits a moment for it.
         let swap_ms = match self.index.level() {
+            // A client waits for the changes that were made before its flush, and is not delayed for one that may
+            // follow.
             _ if self.clients.barriers.flushes.await_commit() => 0,
             _ if was_bulky => SWAP_MS,
+            // Below that level, small files keep the behaviour of older versions.
             level if level >= Level::UNTRACK => SMALL_SWAP_MS,
             _ => 0,
         };
@@ -125,20 +139,24 @@ impl Engine {
             order.wake_at(self.clock.now_ms + swap_ms - waited_ms, self.clock.now_ms);
             return Ok(true);
         }
-        // A walk may take a moment to report the large files of a new directory.
+        // Large files are on their way, and may be part of the swap. A walk may take a moment to report those of a new
+        // directory, so the rename waits a little longer.
         if was_bulky
             && waited_ms < MISSING_MS
-            && order.going_out.under_way().any(|it| order.services.follows(id, it))
+            && order.going_out.under_way().any(|file| order.services.follows(id, file))
         {
             return Ok(true);
         }
         let stat = match self.look(parent, name) {
             Found::Present(stat) => stat,
             Found::Absent => return Ok(false),
+            // The look has failed, so there may be an heir.
             Found::Unknown(_) => return Ok(waited_ms < MISSING_MS),
         };
         let heir = self.tables()?.at(parent, name)?;
+        // A small heir arrives at once. A database in use has to be copied first, whatever its size.
         let is_slow = is_bulky(&stat) || heir.is_some_and(|heir| self.databases.has(heir));
+        // The heir is known and nothing else delays it. Whether it is a transfer to wait for is then up to the caller.
         let is_ready = heir.is_some_and(|heir| {
             !self.pending.awaits_look(heir)
                 && !self.pending.is_in_flight(heir)
@@ -147,18 +165,24 @@ impl Engine {
         let path = directory.join(name);
         // The watcher reports a file only once its writer has closed it.
         let most_ms = if stat.kind == Kind::Directory { MISSING_MS } else { WAIT_MS };
+        // An ignored heir is never sent.
         Ok(is_slow
             && !is_ready
             && waited_ms < most_ms
             && self.ignored_here(&path, stat.kind == Kind::Directory)?.is_none())
     }
 
-    /// What the log has at the name of a file here, if the move or deletion of that file waits for its content.
+    /// The heir for whose content the move or deletion of a file waits before it is placed: what the log has at the
+    /// name that the file still has on this disk.
     pub(super) fn heir_coming_in(&mut self, id: FileId) -> Result<Option<FileId>, Fatal> {
-        let Some(local) = self.row_of(id)?.filter(|_| self.index.level() >= Level::RULES) else {
+        let Some(local) = self.row_of(id)? else { return Ok(None) };
+        // A cluster keeps the behaviour of older versions until its admin raises the level of the log.
+        if self.index.level() < Level::RULES {
             return Ok(None);
-        };
+        }
         let mut leaving = vec![local];
+        // A deleted file also stays while a directory above it waits for an heir, or the old directory would be empty
+        // until the new one has arrived.
         if self.order.coming_in.has_files() && self.index.record(id)?.is_none() {
             leaving.extend(self.rows_above(local)?);
         }
@@ -178,6 +202,7 @@ impl Engine {
                 // It comes later in the same change, so it has not asked for its content yet.
                 self.comes_in(heir)?;
             }
+            // A fetch is retried until it succeeds, so each one counts as still travelling.
             if self.order.coming_in.holds_name(heir, now_ms, |_| true) {
                 return Ok(Some(heir));
             }

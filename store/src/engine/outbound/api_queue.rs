@@ -1,4 +1,5 @@
-//! The writes of clients that wait for a proposal.
+//! The writes of clients that wait for a proposal. The queue is bounded by bytes, so that clients cannot fill the
+//! memory while the log makes no progress.
 
 use std::collections::VecDeque;
 
@@ -25,7 +26,8 @@ impl ApiQueue {
         self.writes.is_empty()
     }
 
-    /// Whether a new write fits. One that returns from a proposal is queued in any case.
+    /// Whether a new write fits. One that returns from a refused proposal is queued in any case: the log may have it,
+    /// so it cannot be answered `Busy`.
     pub(in crate::engine) fn has_room_for(&self, write: &ApiWrite) -> bool {
         self.bytes + write.bytes() <= API_WAITING_BYTES_MAX
     }
@@ -35,6 +37,7 @@ impl ApiQueue {
         self.writes.push_back(write);
     }
 
+    /// Puts a write back ahead of the later ones, after a proposal could not take it or was refused.
     pub(super) fn push_front(&mut self, write: ApiWrite) {
         self.bytes += write.bytes();
         self.writes.push_front(write);
@@ -48,7 +51,8 @@ impl ApiQueue {
         std::mem::take(self).writes
     }
 
-    /// Takes the writes that were in no proposal, and so can be refused without doubt.
+    /// Takes the writes that were in no proposal, and so can be refused without doubt. The others stay, since the log
+    /// may have them.
     pub(in crate::engine) fn take_unsent(&mut self) -> Vec<ApiWrite> {
         let (unsent, sent): (Vec<_>, Vec<_>) =
             self.take_all().into_iter().partition(|write| write.sent == Sent::Never);
@@ -58,12 +62,12 @@ impl ApiQueue {
         unsent
     }
 
-    /// The offers of their large contents.
+    /// The tickets of the offers that bring the large contents of these writes to the other nodes.
     pub(in crate::engine) fn tickets(&self) -> impl Iterator<Item = &Ticket> {
         self.writes.iter().flat_map(|write| write.large.keys())
     }
 
-    /// The large content of an offer.
+    /// The large content that is offered under a ticket, if a waiting write has it.
     pub(in crate::engine) fn part_mut(&mut self, ticket: Ticket) -> Option<&mut Part> {
         self.writes.iter_mut().find_map(|write| write.large.get_mut(&ticket))
     }

@@ -1,4 +1,5 @@
-//! The writes of clients.
+//! A write that a client has asked for, such as a transaction on files, a lock or a rule. It goes into the log without
+//! passing through the folder, and is answered when its entry is applied.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,25 +16,31 @@ use crate::engine::clients::pending_transactions;
 
 /// A client's write, from its arrival to its answer.
 pub(in crate::engine) struct ApiWrite {
+    /// Sends the answer to the client.
     pub(in crate::engine) reply: Box<dyn FnOnce(Answer) + Send>,
     pub(in crate::engine) op: Op,
     /// Whether it was in a proposal. Then it may be in the log, even if that proposal failed here.
     pub(in crate::engine) sent: Sent,
-    /// Its large contents, by the tickets of their offers.
+    /// Its contents that are too large for the log, by the tickets of their offers to the other nodes. A majority must
+    /// hold them before the write is proposed.
     pub(in crate::engine) large: BTreeMap<Ticket, pending_transactions::Part>,
-    /// Files that get a former version together with its mode and attributes.
+    /// The files that a restore gives a former version. They get that version's mode and attributes too, in the same
+    /// entry.
     pub(in crate::engine) returning: BTreeSet<RelPath>,
 }
 
 /// The size of ids with their versions in a change, rounded up.
 const VERSIONS_BYTES: usize = 4 * 1024;
 
-/// The number of proposals that had a write.
+/// How many proposals have had a write. That decides what its client can be told after a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::engine) enum Sent {
+    /// It is certainly not in the log, so it can be refused.
     Never,
+    /// It was in one proposal.
     Once,
-    /// The first proposal was refused, but the log may have it all the same.
+    /// The first proposal was refused, but the log may have it all the same. If an earlier attempt turns out to be
+    /// committed, repeating this write could do it twice, so its client is told that the outcome is unknown.
     Again,
 }
 
@@ -50,6 +57,8 @@ impl ApiWrite {
         Self { reply: request.reply, op, sent: Sent::Never, large, returning }
     }
 
+    /// An estimate of its size beyond the fixed allowance that each operation gets. It bounds both the queue of writes
+    /// and the size of a proposal.
     pub(in crate::engine) fn bytes(&self) -> usize {
         match &self.op {
             Op::Transact(transaction) => transaction.bytes(op::Incoming::bytes),
@@ -70,7 +79,8 @@ impl ApiWrite {
         self.sent = if self.sent == Sent::Never { Sent::Once } else { Sent::Again };
     }
 
-    /// Whether the index of its entry becomes the token of a lock.
+    /// Whether it takes a lock. The position of its entry becomes the lock's token, so one entry can have only one such
+    /// write.
     pub(in crate::engine) fn takes_lock(&self) -> bool {
         matches!(self.op, Op::Lock(LockOp::Take { .. }))
     }
@@ -84,7 +94,8 @@ impl ApiWrite {
         self.op.clone()
     }
 
-    /// The paths that a transaction changes; none for other writes.
+    /// The paths that a transaction changes; none for other writes. Clients name a version by its entry, so one entry
+    /// must not change a path twice.
     pub(in crate::engine) fn paths(&self) -> Vec<&RelPath> {
         match &self.op {
             Op::Transact(transaction) => transaction.steps.iter().flat_map(Step::paths).collect(),

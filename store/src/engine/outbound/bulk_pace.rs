@@ -17,20 +17,24 @@ use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse};
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 
-/// The number of the questions about batches. No wait of a client gets it.
+/// The request number of the questions about batches. Clients' waits ask the same question, and none of them gets this
+/// number, so the answers can be told apart.
 pub(in crate::engine) const PACES: u64 = u64::MAX;
-/// For so long after a change of another host, the log counts as shared.
+/// For so long after a change of another host, the log counts as *shared*. A host that writes alone is not paced, since
+/// no edit waits behind its work.
 const SHARED_MS: u64 = 30_000;
 /// The operations of a batch on a fast network.
 const BATCH_OPS_MIN: usize = 24;
-/// A batch gets one for each so many microseconds that a commit takes, so that a slow network or disk is not idle.
+/// A batch gets one operation for each so many microseconds that a commit takes, so that a slow network or disk is not
+/// idle.
 const US_PER_OP: u64 = 100;
 /// For each so many milliseconds since the last change of another host, the others may be one more operation behind.
 /// Placing a file takes about a hundredth of that.
 const QUIET_MS_PER_OP: u64 = 20;
-/// A node is awaited for so long. One that is slower does not hold up the others.
+/// How long the next batch waits for a node's answer. A slower node must not hold up the others.
 const PATIENCE_MS: u64 = 1_000;
-/// After this time its answer counts as lost.
+/// After this time an answer counts as lost, and the node is asked and awaited again. So a silent node costs one short
+/// wait in each such period.
 const LOST_MS: u64 = 20_000;
 
 /// A question to a node: whether a batch is in its folder.
@@ -46,8 +50,9 @@ struct Question {
 pub(in crate::engine) struct BulkPace {
     /// When another host last changed files.
     shared_ms: Option<u64>,
-    /// The shortest time that a commit has taken.
+    /// The shortest time that a commit has taken. It stands for the network and the disks, without any backlog.
     fastest_us: Option<u64>,
+    /// The entry of this host's last batch.
     last_batch: Option<Index>,
     /// The nodes that have not answered.
     unanswered: BTreeMap<NodeId, Question>,
@@ -59,9 +64,9 @@ impl BulkPace {
         self.shared_ms = Some(now_ms);
     }
 
-    /// A proposal of this host was committed after this time.
+    /// A proposal of this host was committed, which took so many microseconds.
     pub(in crate::engine) fn committed(&mut self, took_us: u64) {
-        self.fastest_us = Some(self.fastest_us.map_or(took_us, |it| it.min(took_us)));
+        self.fastest_us = Some(self.fastest_us.map_or(took_us, |fastest| fastest.min(took_us)));
     }
 
     /// The number of operations at which a draft takes no further new files.
@@ -69,7 +74,7 @@ impl BulkPace {
         self.lead(now_ms).map_or(usize::MAX, |lead| lead.max(self.ops_min()))
     }
 
-    /// The same just after a change of another host.
+    /// The size of a batch just after a change of another host, when batches are smallest.
     fn ops_min(&self) -> usize {
         count(self.fastest_us.unwrap_or(0) / US_PER_OP).max(BATCH_OPS_MIN)
     }
@@ -80,7 +85,8 @@ impl BulkPace {
         (quiet_ms < SHARED_MS).then(|| count(quiet_ms / QUIET_MS_PER_OP))
     }
 
-    /// Whether the next batch has to wait.
+    /// Whether the next batch has to wait: even the smallest one would put a node further behind than is allowed now,
+    /// and that node is still worth waiting for.
     pub(in crate::engine) fn waits(&self, now_ms: u64) -> bool {
         let Some(lead) = self.lead(now_ms) else { return false };
         self.unanswered.values().any(|question| {
@@ -88,7 +94,8 @@ impl BulkPace {
         })
     }
 
-    /// An entry of this host with so many operations is applied. Returns whom to ask for which entry.
+    /// An entry of this host with so many operations is applied. Returns which peers to ask whether they have placed
+    /// which entry.
     fn landed(
         &mut self,
         index: Index,
@@ -96,15 +103,18 @@ impl BulkPace {
         peers: &[NodeId],
         now_ms: u64,
     ) -> Vec<(NodeId, Index)> {
+        // A few edits are no batch, and must never cause a wait.
         if self.lead(now_ms).is_none() || ops < self.ops_min() / 2 {
             return Vec::new();
         }
+        // The question is about the batch before this one, so that the peers have work while the answer travels.
         let Some(before) = self.last_batch.replace(index) else { return Vec::new() };
         self.unanswered.retain(|_, question| now_ms < question.asked_ms + LOST_MS);
         for question in self.unanswered.values_mut() {
             question.later_ops += ops;
         }
-        let due: Vec<_> = peers.iter().filter(|it| !self.unanswered.contains_key(it)).collect();
+        // Each peer has one question at a time.
+        let due: Vec<_> = peers.iter().filter(|peer| !self.unanswered.contains_key(peer)).collect();
         let question = Question { asked_ms: now_ms, later_ops: 0 };
         self.unanswered.extend(due.iter().map(|peer| (**peer, question)));
         due.into_iter().map(|peer| (*peer, before)).collect()
@@ -112,6 +122,7 @@ impl BulkPace {
 
     /// A node has answered, or cannot be reached if there is no response.
     pub(in crate::engine) fn heard(&mut self, from: NodeId, response: Option<&PeerResponse>) {
+        // `Waits` says that the node has not placed the batch yet. After anything else there is nothing to wait for.
         if !matches!(response, Some(PeerResponse::Waits { .. })) {
             self.unanswered.remove(&from);
         }

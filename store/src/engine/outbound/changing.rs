@@ -1,7 +1,8 @@
 //! Decides how and when a large file is read for an offer.
 //!
-//! A large file is read in place, and a change ends its offer. A file that changes faster than it travels would never
-//! arrive that way. So after a few interrupted offers it counts as *changing*, and is offered from snapshots:
+//! An *offer* lets the other nodes copy a file before it is proposed. The file is normally read in place, and a change
+//! ends its offer. A file that changes faster than it travels would never arrive that way. So after a few interrupted
+//! offers it counts as *changing*, and is offered from *snapshots*, private copies that later writes do not affect:
 //!
 //! - A snapshot counts only if the file did not change while it was copied. Attempts are spaced by the file's size,
 //!   and by how long the last one travelled.
@@ -23,11 +24,12 @@ use crate::placed::LocalId;
 
 /// Interrupted offers after which a file counts as changing. An ordinary save can cause one or two.
 const INTERRUPTIONS_MIN: u32 = 3;
-/// One interruption less suffices if the file has been on its way for so long.
+/// One interruption less suffices if the file has been on its way for so long, since each further attempt would take
+/// long too.
 const SLOW_MS: u64 = 10_000;
 /// How long after its last version a changing file is copied as it is. The watcher waits as long for an open file.
 pub(in crate::engine) const PATIENCE_MS: u64 = 30_000;
-/// The same while a flush waits for the file.
+/// How long after its last version a changing file is copied as it is while a flush waits for it.
 const FLUSH_PATIENCE_MS: u64 = 2_000;
 /// A file that has not changed for so long needs no snapshot.
 const QUIET_MS: u64 = 2_000;
@@ -35,7 +37,7 @@ const QUIET_MS: u64 = 2_000;
 const REST_MS_MIN: u64 = 250;
 /// Versions of a file in a row that are read in place without a rest.
 const FREE_VERSIONS: u64 = 8;
-/// Files whose recent versions are remembered.
+/// The most files whose recent versions are remembered. Further ones are not spaced.
 const BUDGETS_MAX: usize = 1_024;
 
 /// The rate of a file that is read in place.
@@ -71,13 +73,13 @@ struct Attempts {
     /// When the first offer began, or the last snapshot that reached the log.
     since_ms: u64,
     interruptions: u32,
-    /// Whether an offer was interrupted since then.
+    /// Whether an offer was interrupted since `since_ms`.
     has_failed: bool,
     /// The file as it was seen last.
     newest: Stat,
-    /// When it was first seen so.
+    /// When the file was first seen with the `stat` in `newest`.
     changed_ms: u64,
-    /// Whether it was offered so.
+    /// Whether that state of the file is on offer, so that the next change interrupts an offer.
     is_offered: bool,
     /// When the last snapshot began.
     snapshot_ms: Option<u64>,
@@ -98,12 +100,13 @@ impl ChangingFiles {
     pub(super) fn plan(
         &mut self,
         id: LocalId,
-        (stat, hint): (Stat, Hint),
+        stat: Stat,
+        hint: Hint,
         urgency: Urgency,
         now_ms: u64,
     ) -> ReadPlan {
-        if let Some(file) =
-            self.attempts.get_mut(&id).filter(|it| !it.newest.same_content_hint(&stat))
+        if let Some(file) = self.attempts.get_mut(&id)
+            && !file.newest.same_content_hint(&stat)
         {
             file.newest = stat;
             file.changed_ms = now_ms;
@@ -112,6 +115,7 @@ impl ChangingFiles {
                 file.has_failed = true;
             }
         }
+        // A program still has it open for writing, and the watcher has already waited as long as is allowed.
         if hint.has(Hint::HOT) {
             return ReadPlan::Read(Reading::SnapshotAsItIs);
         }
@@ -123,16 +127,21 @@ impl ChangingFiles {
             Urgency::Flush => (FLUSH_PATIENCE_MS, 0),
         };
         let due_ms = file.since_ms + patience_ms;
+        // A copy "as it is" may mix two states. So it is made only after a proper attempt has failed, and never if the
+        // admin allows only complete versions of the file (`WHOLE_ONLY`).
         let is_overdue = file.has_failed && now_ms >= due_ms && !hint.has(Hint::WHOLE_ONLY);
-        // Even a flush leaves a pause after a failure, or the file would be copied in vain all the time.
+        // A flush ends the rest after a snapshot that has reached the log. Even a flush leaves a pause after a failure,
+        // or the file would be copied in vain all the time.
         let is_hurried = urgency == Urgency::Flush && !file.has_failed && !file.is_offered;
         let until_ms = file.snapshot_ms.map_or(0, |last_ms| {
-            let is_due = is_hurried || is_overdue && last_ms < due_ms;
+            // Only the first attempt after the deadline skips its rest. If that fails too, the next ones are spaced.
+            let is_due = is_hurried || (is_overdue && last_ms < due_ms);
             if is_due { 0 } else { last_ms + rest_ms.clamp(REST_MS_MIN, PATIENCE_MS) }
         });
         if is_overdue && now_ms >= until_ms {
             ReadPlan::Read(Reading::SnapshotAsItIs)
         } else if now_ms >= file.changed_ms + QUIET_MS {
+            // It has stopped changing, so its last version needs neither a copy nor a rest.
             ReadPlan::Read(Reading::InPlace)
         } else if now_ms >= until_ms {
             ReadPlan::Read(Reading::Snapshot)
@@ -141,10 +150,11 @@ impl ChangingFiles {
         }
     }
 
+    /// Plans for a file whose offers succeed. It rests only if it has used up its budget and no flush waits for it.
     fn plan_in_place(&self, id: LocalId, size: u64, urgency: Urgency, now_ms: u64) -> ReadPlan {
         let rate = rate_in_place(size);
         let until_ms = self.budgets.get(&id).map_or(0, |budget| budget.next_ms(rate));
-        // A longer rest would be owed for a larger file, which has been truncated since.
+        // A rest of more than one interval stems from a time when the file was larger, and is not owed any more.
         let rests =
             urgency == Urgency::Normal && now_ms < until_ms && until_ms <= now_ms + rate.every_ms;
         if rests { ReadPlan::Rest { until_ms } } else { ReadPlan::Read(Reading::InPlace) }
@@ -157,6 +167,7 @@ impl ChangingFiles {
         if self.budgets.len() >= BUDGETS_MAX {
             self.budgets.retain(|_, budget| !budget.is_whole_at(now_ms));
         }
+        // The versions of a smaller file cost too little to be worth spacing.
         if rate.every_ms >= REST_MS_MIN && self.budgets.len() < BUDGETS_MAX {
             self.budgets.entry(id).or_default().spend(rate, now_ms);
         }
@@ -184,6 +195,7 @@ impl ChangingFiles {
     pub(super) fn snapshot_landed(&mut self, id: LocalId, now_ms: u64) {
         if let Some(file) = self.attempts.get_mut(&id) {
             if file.is_changing() {
+                // It must go on counting as changing, even if it did so only by `SLOW_MS`, whose time begins anew here.
                 file.interruptions = INTERRUPTIONS_MIN;
             }
             file.since_ms = file.snapshot_ms.unwrap_or(file.since_ms);
@@ -232,7 +244,7 @@ mod tests {
         let mut offers = Vec::new();
         for now_ms in (0..secs * 1_000).step_by(200) {
             let stat = stat(200_000_000 + now_ms / 200);
-            if let ReadPlan::Read(reading) = files.plan(ID, (stat, hint), urgency, now_ms) {
+            if let ReadPlan::Read(reading) = files.plan(ID, stat, hint, urgency, now_ms) {
                 files.offered(ID, stat, reading, now_ms);
                 offers.push((now_ms / 1_000, reading));
                 if reading == Reading::SnapshotAsItIs {
@@ -261,7 +273,7 @@ mod tests {
         offers(&mut files, Hint::WROTE, Urgency::Normal, 1);
         files.offered(ID, stat(100_000), Reading::Snapshot, 1_000);
         files.snapshot_landed(ID, 5_000);
-        let plan = files.plan(ID, (stat(100_001), Hint::WROTE), Urgency::Normal, 5_000);
+        let plan = files.plan(ID, stat(100_001), Hint::WROTE, Urgency::Normal, 5_000);
         assert_eq!(plan, ReadPlan::Rest { until_ms: 13_000 });
     }
 
@@ -283,7 +295,7 @@ mod tests {
         let mut files = ChangingFiles::default();
         offers(&mut files, Hint::WROTE, Urgency::Normal, 2);
         let mut plan =
-            |now_ms| files.plan(ID, (stat(300_000_000), Hint::ASKED), Urgency::Normal, now_ms);
+            |now_ms| files.plan(ID, stat(300_000_000), Hint::ASKED, Urgency::Normal, now_ms);
         assert!(matches!(plan(2_000), ReadPlan::Rest { .. }));
         assert_eq!(plan(2_000 + QUIET_MS), ReadPlan::Read(Reading::InPlace));
     }
@@ -293,7 +305,7 @@ mod tests {
         let mut files = ChangingFiles::default();
         let is_read = |second: &u64| {
             let (stat, now_ms) = (stat(size + second), second * 1_000);
-            let is_read = files.plan(ID, (stat, Hint::WROTE), urgency, now_ms)
+            let is_read = files.plan(ID, stat, Hint::WROTE, urgency, now_ms)
                 == ReadPlan::Read(Reading::InPlace);
             if is_read {
                 files.offered(ID, stat, Reading::InPlace, now_ms);

@@ -4,23 +4,28 @@ use pickbox_types::transfers::Direction;
 
 use crate::contents::TransferProgress;
 
-/// Bytes a second, for all transfers of a direction together. It lies just below the lowest `bulk-rate`.
+/// Bytes a second, for all transfers of a direction together, since they share the link. It lies just below the lowest
+/// value of the setting `bulk-rate`, so a limit that the admin has chosen causes no notice by itself.
 const RATE_MIN: u64 = 30_000;
-/// A shorter time is a hiccup of the network.
+/// How long transfers must be slow for a notice. A shorter time is a hiccup of the network.
 const CRAWLING_MS_MIN: u64 = 30_000;
 
 /// The transfers of one direction, while they are slow.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Crawl {
+    /// Since when they have been slow without a break.
     since_ms: Option<u64>,
     rate: u64,
 }
 
 impl Crawl {
-    /// Takes in the worker's report.
+    /// Takes in the content worker's report of all transfers.
     pub(super) fn note(&mut self, all: &[TransferProgress], direction: Direction, now_ms: u64) {
-        let unfinished = all.iter().filter(|it| it.direction == direction && it.present < it.size);
-        let rate = unfinished.map(|it| it.rate).reduce(u64::saturating_add);
+        // A complete transfer has nothing left to move, and must not look slow. Without any other, the rate is `None`.
+        let unfinished = all
+            .iter()
+            .filter(|transfer| transfer.direction == direction && transfer.present < transfer.size);
+        let rate = unfinished.map(|transfer| transfer.rate).reduce(u64::saturating_add);
         self.rate = rate.unwrap_or(0);
         let is_slow = rate.is_some_and(|rate| rate < RATE_MIN);
         self.since_ms = is_slow.then(|| self.since_ms.unwrap_or(now_ms));

@@ -1,4 +1,7 @@
 //! The proposal whose outcome is not known yet, and what each of its operations stands for.
+//!
+//! The log answers with one outcome for each operation. This is what tells the engine which row to update or which
+//! client to answer.
 
 use std::sync::Arc;
 
@@ -12,17 +15,19 @@ use crate::placed::journal::{ProposalNote, ProposedRow};
 #[derive(Debug)]
 pub(in crate::engine) struct InFlight {
     pub(in crate::engine) proposal: Arc<Proposal>,
+    /// One item for each operation, in the same order.
     pub(in crate::engine) flights: Vec<Flight>,
-    /// When its rows entered the outbox, in microseconds of this run.
+    /// When its rows entered the outbox, in microseconds of this run, for the statistics of latency.
     pub(in crate::engine) since_us: Vec<u64>,
     /// When it was proposed.
     pub(in crate::engine) sent_us: u64,
-    /// The last entry that was applied then.
+    /// The last entry that was applied when it was proposed. If it is committed, it is in a later one.
     pub(in crate::engine) after: Index,
 }
 
 impl InFlight {
-    /// The note in the journal from which the next run recognises this proposal.
+    /// The note for the journal. The log may commit the proposal after this run has ended, and the next run must then
+    /// recognise it as the change of these rows.
     pub(in crate::engine) fn note(&self) -> ProposalNote {
         ProposalNote {
             incarnation: self.proposal.incarnation,
@@ -39,11 +44,13 @@ impl InFlight {
 pub(in crate::engine) enum Flight {
     /// A row of this disk.
     Row(ProposedRow),
-    /// A row that only gives up its name for now; its content follows.
+    /// A row of which only the rename is proposed, because another row needs its former name. Its new content follows
+    /// in a later proposal.
     Name(ProposedRow),
     /// A client's write.
     Api(ApiWrite),
-    /// A client's write of the previous run, or housekeeping. No client waits for the answer.
+    /// No row or client waits for the outcome: housekeeping, a part of a cut, a note or helper step beside a row's
+    /// operation, or a client's write of the previous run.
     Forgotten,
 }
 
@@ -57,7 +64,8 @@ impl Flight {
     }
 }
 
-/// The checksum that distinguishes two proposals with the same serial.
+/// The checksum that distinguishes two proposals with the same serial. After a refusal the serial is used again, for a
+/// proposal that is drafted anew and may differ.
 pub(in crate::engine) fn payload_crc(proposal: &Proposal) -> u32 {
     match &proposal.payload {
         Payload::Data(bytes) => crc32fast::hash(bytes),

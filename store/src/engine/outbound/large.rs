@@ -1,4 +1,8 @@
-//! Contents of large files: events of the content worker, and the staging directory.
+//! Takes the events of the content worker, and decides what becomes of the contents in staging.
+//!
+//! The content worker is a thread that moves large contents between the nodes. An *offer*, numbered by a *ticket*,
+//! brings a local file to a majority before it is proposed. A *fetch* brings a content that the log names into
+//! *staging*, a directory beside the folder, from where it is placed or moved into the history.
 
 use pickbox_fs::FolderError;
 use pickbox_raft_core::ids::NodeId;
@@ -19,12 +23,13 @@ use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 use crate::placed::{LocalId, Seen};
 
-/// Most files that are checked for whether they lack a content.
+/// Of the files that have one content in the log, at most so many are checked for whether this disk still lacks it.
 const HOLDERS_MAX: usize = 64;
 
 impl Engine {
     /// Handles an event of the content worker.
     pub(in crate::engine) fn content_event(&mut self, event: ContentEvent) -> Result<(), Fatal> {
+        // Cuts make offers of their own, and pick out the events about those.
         self.step_cuts(CutEvent::Content(&event))?;
         match event {
             ContentEvent::Held { ticket, content, size, stat, holders } => {
@@ -34,7 +39,9 @@ impl Engine {
             ContentEvent::SmallSnapshot { ticket, stat, bytes } => {
                 self.small_snapshot_made(ticket, stat, bytes)?;
             }
+            // This concerns only cuts.
             ContentEvent::NoLongerHeld(_) => {}
+            // A peer's offer has ended, so its content may be useless now.
             ContentEvent::Over(over) => self.contents.staging_gc.offered(&over),
             ContentEvent::Refused { ticket, peer, reason } => {
                 self.offer_refused(ticket, peer, reason)?;
@@ -43,13 +50,17 @@ impl Engine {
             ContentEvent::Changed(ticket) => self.offer_failed(ticket)?,
             ContentEvent::Failed { ticket, reason } => {
                 log::warn!("event=offer_failed reason=\"{reason}\"");
-                self.pending.row_of(ticket).map_or(Ok(false), |id| self.check_file(id))?;
+                // A file that cannot be read may be damaged.
+                if let Some(id) = self.pending.row_of(ticket) {
+                    self.check_file(id)?;
+                }
                 self.offer_failed(ticket)?;
             }
             ContentEvent::Fetched(content) => {
                 self.contents.transfers.fetching.remove(&content);
                 self.contents.transfers.fetch_over(content);
                 self.contents.staging_gc.fetched(content);
+                // One fetch serves all that wait for the content: clients, repairs, files to place, and the history.
                 self.read_content_came(content)?;
                 self.repair_version(content)?;
                 self.repair_with(content)?;
@@ -60,6 +71,8 @@ impl Engine {
             ContentEvent::Bytes(content, bytes) => {
                 self.contents.transfers.fetching.remove(&content);
                 self.contents.transfers.fetch_over(content);
+                // A small content came in memory, which is enough for placing. Clients and repairs read from staging,
+                // and would wait for ever without another fetch.
                 if self.is_wanted_in_staging(content) {
                     self.fetch_from(
                         content,
@@ -95,14 +108,15 @@ impl Engine {
         Ok(())
     }
 
-    /// The history has the patches of a version. Readers and repairs that wait for it need it as a file.
+    /// A version has arrived as patches, the changed blocks of a service's file. That is enough for placing. Clients
+    /// and repairs that wait for it need a whole file in staging, so it is fetched again for them.
     fn patches_came(&mut self, content: ContentId) -> Result<(), Fatal> {
         self.contents.transfers.fetching.remove(&content);
         self.contents.transfers.fetch_over(content);
         let holder = self.index.holders_of_content(content, 1)?.pop();
         if self.is_wanted_in_staging(content)
             && let Some(Body::File { size, .. }) =
-                holder.map_or(Ok(None), |it| self.index.record(it))?.map(|it| it.body)
+                holder.map_or(Ok(None), |file| self.index.record(file))?.map(|record| record.body)
         {
             self.fetch_from(content, size, Vec::new());
         }
@@ -111,16 +125,18 @@ impl Engine {
 
     /// A majority of nodes holds an offered content, as it was read when the file had this `stat`.
     fn content_held(&mut self, ticket: Ticket, large: Part, stat: Stat) -> Result<(), Fatal> {
+        // The offer may be that of a client's write, which has no row.
         if self.part_is_held(ticket, &large) {
             return Ok(());
         }
         let Some(id) = self.pending.row_of(ticket) else { return Ok(()) };
         let Some(mut row) = self.row(id)? else { return Ok(()) };
         if self.contents.snapshots.is_on_offer(id) {
+            // A private copy was offered, so it does not matter whether the file has changed since.
             return self.snapshot_held(id, ticket, &row, large, stat);
         }
         if row.content() == Some(large.content) && self.scrubs.is_rotten(id, large.content) {
-            // The sound copy of the file was offered.
+            // The file is corrupt, and a sound copy was offered in its place. So `stat` is not that of the file.
             return self
                 .offer_is_held(id, Holders { content: large.content, nodes: large.holders });
         }
@@ -132,32 +148,40 @@ impl Engine {
             return self.settle(id);
         }
         let Part { content, size, holders } = large;
+        // Other bytes under unchanged times may be corruption, which must not be sent as an edit.
         if self.suspects_rot_in_change(id, &row, &stat, content)? {
             self.drop_offer(ticket);
             return self.settle(id);
         }
         let body = Body::File { size, content };
+        // Some offers have no peers: they only hash an existing file to see whether the log knows it. In the directory
+        // of another writer, the hash is kept even if it shows an edit. That edit is set aside instead of being sent,
+        // and without its hash it would be read again for ever.
         if self.is_hashed_locally(ticket)
             && self.fence_around(&row)?.is_none()
             && self.has_found_edit(id, &row, &body)?
         {
-            // An edit after all. It goes the usual way, which begins with the check for writers.
+            // An edit after all. It may be half written, so it goes the usual way, which begins with the check for
+            // programs that have it open.
             self.note_unknown_file(id);
             self.drop_offer(ticket);
             return self.settle(id);
         }
         let body = Some(body);
         row.seen = Some(match &row.seen {
-            // It was deleted while it was read, so its attributes cannot be read again.
+            // It was deleted while it was read, but is sent all the same because the copy of a database may name it.
+            // Its attributes cannot be read again.
             Some(before) if stat.nlink == 0 && self.is_needed(id) => {
                 Seen { body, ..before.clone() }
             }
+            // Its permissions or attributes may have changed since the watcher saw it.
             Some(before) if before.stat.ctime != stat.ctime => {
-                self.seen_again((row.parent, &row.name), stat, body, before)?
+                self.seen_again(row.parent, &row.name, stat, body, before)?
             }
             before => self.seen(stat, body, before.as_ref()),
         });
         self.set_row(id, Some(&row))?;
+        // Only the hash was wanted, and no other node holds the content.
         if self.end_reading(ticket) {
             self.drop_offer(ticket);
             return self.settle(id);
@@ -166,20 +190,25 @@ impl Engine {
         self.offer_is_held(id, Holders { content, nodes: holders })
     }
 
+    /// Notes the majority for the content of a row, which can then be proposed.
     fn offer_is_held(&mut self, id: LocalId, holders: Holders) -> Result<(), Fatal> {
         self.pending.offer_is_held(id, holders);
         self.settle(id)?;
         if !self.pending.is_ahead(id) {
+            // The hash has shown that there is nothing to send.
             self.settle_offer(id);
         }
         Ok(())
     }
 
+    /// An attempt to fetch a content has failed.
     fn fetch_failed(&mut self, content: ContentId, reason: FetchFailure) {
         log::debug!("event=fetch_waits content={content} reason={reason:?}");
         self.fail_content_reads(content, reason);
         self.version_not_fetched(content, reason);
         if reason == FetchFailure::Busy {
+            // The worker had too many fetches and did not take this one, so it has to be asked again. After any other
+            // failure it keeps trying by itself.
             self.contents.transfers.fetching.remove(&content);
             return self.contents.transfers.fetch_over(content);
         }
@@ -187,14 +216,16 @@ impl Engine {
         self.contents.transfers.fetch_waits(content, reason);
     }
 
-    /// A node has started a new run. The contents that its former run offered and never committed can go. First this
-    /// claims the contents that were committed and that this disk does not show yet.
+    /// A node has started a new run, so the worker may remove the contents that its former run offered and never
+    /// committed. First this claims the contents that were committed and that this disk does not show yet, or they
+    /// would be removed too.
     pub(in crate::engine) fn close_former(&mut self, origin: NodeId) -> Result<(), Fatal> {
         let session = self.index.sessions().get(origin);
         let Some(incarnation) = session.and_then(|session| session.closed.last().copied()) else {
             return Ok(());
         };
-        // While a start reads the log, small contents pile up in staging. Its own opening entry looks at them, once.
+        // While this node replays the log at its start, small contents pile up in staging. To look all of them up for
+        // each restart of another node would be slow. The entry that opens this node's own run does it once.
         let leaves_small = origin != self.me && !self.is_live();
         for name in names_in(&self.disk.staging)? {
             let Some(content) = content_of_whole(&name) else { continue };
@@ -207,7 +238,7 @@ impl Engine {
                 // It came in the log, not by an offer. The worker does not know it, and would fetch it again.
                 Some(..=INLINE_BYTES_MAX) => self.contents.staging_gc.stashed(content),
                 Some(size) => {
-                    // The content is here, so the worker answers at once.
+                    // A fetch makes the worker keep the content. It is here, so the worker answers at once.
                     let from = Vec::new();
                     let form = FetchForm::Staged;
                     let fetch = ContentCommand::Fetch { content, size, from, form };
@@ -227,7 +258,8 @@ impl Engine {
         for id in self.index.holders_of_content(content, HOLDERS_MAX)? {
             if !self.is_placed(id, content)?
                 && !self.is_sent_in_cuts(id)?
-                && let Some(Body::File { size, .. }) = self.index.record(id)?.map(|r| r.body)
+                && let Some(Body::File { size, .. }) =
+                    self.index.record(id)?.map(|record| record.body)
             {
                 return Ok(Some(size));
             }
@@ -235,12 +267,16 @@ impl Engine {
         Ok(None)
     }
 
-    /// Whether this node is the writer of a file, and places no version of it.
+    /// Whether a file belongs to a service of which this node takes cuts. The service writes that file, so no version
+    /// is ever placed here, and none has to be kept in staging for that.
     fn is_sent_in_cuts(&self, id: FileId) -> Result<bool, Fatal> {
-        let has_cuts = self.index.services().all().iter().any(|it| self.cuts.covers(&it.directory));
+        // This saves looking up the path on nodes that take no cuts.
+        let has_cuts =
+            self.index.services().all().iter().any(|service| self.cuts.covers(&service.directory));
         Ok(has_cuts && self.index.path_of(id)?.is_some_and(|path| self.cuts.covers(&path)))
     }
 
+    /// Whether the row of a file has this content.
     pub(in crate::engine) fn is_placed(
         &self,
         id: FileId,
@@ -250,22 +286,25 @@ impl Engine {
         Ok(self.row(local)?.and_then(|row| row.content()) == Some(content))
     }
 
-    /// A version was superseded before this node placed it. If its bytes are in staging, they become history. If they
-    /// are on their way, the fetch ends, unless a client waits for it: nothing else would answer that client.
+    /// An entry has replaced or deleted a version, perhaps before this node placed it. If its bytes are in staging,
+    /// they become history. If they are on their way, the fetch ends.
     pub(in crate::engine) fn release_superseded(&mut self, touch: &Touched) -> Result<(), Fatal> {
         let author = touch.before.as_ref().map(|record| record.author);
         let Some((content, author)) = content_of(touch.before.as_ref()).zip(author) else {
             return Ok(());
         };
+        // The content is still current, or it is in the folder and reaches the history when it is replaced there.
         if content_of(touch.after.as_ref()) == Some(content) || self.is_placed(touch.id, content)? {
             return Ok(());
         }
         let is_here = self.look_in_staging(content).may_exist();
         let is_coming = self.contents.transfers.fetching.contains(&content);
-        if !is_here && (!is_coming || self.is_wanted_in_staging(content))
-            || !self.index.holders_of_content(content, 1)?.is_empty()
-            || self.scrubs.wants(content)
-        {
+        // Either there is nothing to release, or a client or repair waits for the fetch: nothing else would answer it.
+        if !is_here && (!is_coming || self.is_wanted_in_staging(content)) {
+            return Ok(());
+        }
+        // Another file of the log has the same content, or a corrupt file is to be repaired with it.
+        if !self.index.holders_of_content(content, 1)?.is_empty() || self.scrubs.wants(content) {
             return Ok(());
         }
         self.contents.transfers.fetching.remove(&content);
@@ -278,7 +317,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Moves a content from staging into the history.
+    /// Moves a content from staging into the history. If that fails, the content is released, so that it does not stay
+    /// in staging for ever.
     pub(in crate::engine) fn retire_staged(&mut self, content: ContentId, author: NodeId) {
         let staged = whole_name(content);
         match self.disk.history.keep(&self.disk.staging, &staged, content) {
@@ -293,7 +333,9 @@ impl Engine {
         self.release_unless_coming(content);
     }
 
-    /// Has the worker drop a content from staging. That would also end a fetch of it, which nobody would begin again.
+    /// Asks the worker to drop a content from staging. That would also end a fetch of it, which nobody would begin
+    /// again. So during a fetch, the content is only queued for the sweep of staging, which checks whether it is
+    /// wanted.
     pub(in crate::engine) fn release_unless_coming(&mut self, content: ContentId) {
         if self.contents.transfers.fetching.contains(&content) {
             self.contents.staging_gc.unwanted(content);

@@ -1,4 +1,11 @@
-//! Offers of large files to the other nodes. A majority must hold a content before its change is proposed.
+//! Offers of large files to the other nodes.
+//!
+//! The log has only the hash of a file over 32 KiB. So a majority must hold the content before its change is proposed,
+//! or the loss of this disk would leave the log naming bytes that no node has. An *offer* asks the content worker, a
+//! thread of its own, to let the peers copy the file, and a *ticket* is its number.
+//!
+//! The peers keep an offered content until the offer ends. So an offer must not end while a proposal that names it is
+//! undecided.
 
 use std::collections::BTreeSet;
 
@@ -15,6 +22,8 @@ use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
 
 impl Engine {
+    /// The sets of nodes of which a majority each must hold a content. While the voters change, these are both the new
+    /// and the outgoing ones, as for a commit.
     pub(in crate::engine) fn quorum(&self) -> Quorum {
         let members = self.index.members();
         if members.members.is_empty() {
@@ -34,6 +43,7 @@ impl Engine {
         self.quorum().satisfied(|node| nodes.contains(&node))
     }
 
+    /// All other members, whether they vote or not.
     pub(in crate::engine) fn peers(&self) -> Vec<NodeId> {
         let members = self.index.members().members.iter();
         members.map(|member| member.id).filter(|peer| *peer != self.me).collect()
@@ -42,24 +52,28 @@ impl Engine {
     /// Offers the file of a row to all other nodes, unless it is on offer already.
     pub(in crate::engine) fn offer(&mut self, id: LocalId, row: &Placed) -> Result<(), Fatal> {
         if self.needs_database_copy(row) {
+            // The file of an SQLite database in use may be torn or lack commits. Only a consistent copy is offered.
             return self.copy_database_again(id);
         }
         let peers = self.peers();
         let quorum = self.quorum();
-        self.offer_to(id, row, Reading::InPlace, (peers, quorum)).map(drop)
+        self.offer_to(id, row, Reading::InPlace, peers, quorum).map(drop)
     }
 
-    /// Offers the file of a row to these peers. Returns the ticket, or `None` if the offer exists already.
+    /// Offers the file of a row to these peers. Returns the ticket, or `None` if no offer begins: one is under way
+    /// already, or the file is gone or has no path now.
     pub(in crate::engine) fn offer_to(
         &mut self,
         id: LocalId,
         row: &Placed,
         reading: Reading,
-        (peers, quorum): (Vec<NodeId>, Quorum),
+        peers: Vec<NodeId>,
+        quorum: Quorum,
     ) -> Result<Option<Ticket>, Fatal> {
         let Some(seen) = &row.seen else { return Ok(None) };
         if let Some(offer) = self.pending.offer(id) {
-            // If a majority held the content, the worker may report nothing more. Then a new offer is necessary.
+            // An offer of the unchanged file goes on. But if it has had its majority, that did not suffice for the
+            // caller, and the worker may report nothing more. Then a new offer is necessary.
             if offer.stat.same_to_ctime(&seen.stat) && offer.holders.is_none() {
                 return Ok(None);
             }
@@ -69,13 +83,16 @@ impl Engine {
             // Its directory is in quarantine, and may wait there for this very file. A pending look brings it into sight.
             return self.ask_examine(row.parent, &row.name).map(|()| None);
         };
+        // A corrupt file must not spread, so a sound copy in staging is offered in its place.
         let (file, expect) = match self.sound_copy(id, row) {
             Some((name, stat)) => (OfferedFile::Staged(name), stat),
             None => (OfferedFile::Live(path), seen.stat),
         };
         let ticket = self.contents.new_ticket();
         self.pending.begin_offer(id, ticket, seen.stat);
+        // Later changes now wait for this file.
         self.goes_out(id)?;
+        // The former version, from which the receivers may build this one.
         let basis = basis_of(&self.index, row)?;
         let request = OfferRequest { ticket, file, expect, reading, basis, peers, quorum };
         self.out.push_back(Outgoing::Content(ContentCommand::Offer(request)));
@@ -87,6 +104,7 @@ impl Engine {
         let quorum = self.quorum();
         let peers = self.peers();
         let tickets = self.pending.tickets();
+        // Some offers have no peers, and only serve to hash a file on this node. They must stay that way.
         let offered: Vec<_> = tickets.filter(|ticket| !self.is_hashed_locally(*ticket)).collect();
         for ticket in offered
             .into_iter()
@@ -107,9 +125,12 @@ impl Engine {
         }
     }
 
-    /// Ends the offer of a row unless the row is still ahead of the log with that content. Once a majority holds it,
-    /// the worker may report nothing more, and the content would seem to be on its way for ever.
+    /// After a row was compared with the log: ends its offer unless the row is still ahead of the log with that
+    /// content. Once a majority holds a content, the worker may report nothing more, and a useless offer would seem to
+    /// be on its way for ever.
     pub(in crate::engine) fn end_idle_offer(&mut self, id: LocalId, row: &Placed, is_ahead: bool) {
+        // The count of interrupted offers ends when the log has the file as it is. If the log only has a snapshot, a
+        // private copy of a file that keeps changing, the count is still needed.
         if !is_ahead && self.contents.snapshots.get(id).is_none() {
             self.contents.changing.forget(id);
         }
@@ -117,15 +138,19 @@ impl Engine {
             self.pending.offer(id).zip(row.seen.as_ref()).is_some_and(|(offer, seen)| {
                 seen.stat.same_inode(&offer.stat) && seen.stat.same_content_hint(&offer.stat)
             });
-        if !(is_ahead && (is_the_same || self.contents.snapshots.is_on_offer(id))) {
+        // The offer of a snapshot is meant to survive changes of the file.
+        let is_needed = is_ahead && (is_the_same || self.contents.snapshots.is_on_offer(id));
+        if !is_needed {
             self.cancel_offer(id);
         }
         let is_small = row.seen.as_ref().is_some_and(|seen| seen.stat.size <= INLINE_BYTES_MAX);
-        if !is_ahead || is_small && !self.pending.is_offered(id) {
+        // No large content is to come from this row, so later changes must stop waiting for one.
+        if !is_ahead || (is_small && !self.pending.is_offered(id)) {
             self.order.content_is_sent(id);
         }
     }
 
+    /// Gives up an offer. If its row is in flight, the peers keep the content until the outcome is known.
     pub(super) fn drop_offer(&mut self, ticket: Ticket) {
         self.end_reading(ticket);
         let Some(id) = self.pending.row_of(ticket) else { return };
@@ -135,13 +160,14 @@ impl Engine {
         self.settle_offer(id);
     }
 
-    /// Ends the offer of a row when all entries that may name its content are applied.
+    /// Ends the offer of a row at once. All entries that may name its content must have been applied.
     pub(in crate::engine) fn settle_offer(&mut self, id: LocalId) {
         if let Some(ticket) = self.take_offer(id) {
             self.end_ticket(ticket);
         }
     }
 
+    /// Removes all that the engine knows of the offer of a row. The worker is not told.
     fn take_offer(&mut self, id: LocalId) -> Option<Ticket> {
         let ticket = self.pending.end_offer(id)?;
         self.contents.transfers.offer_over(id);
@@ -164,6 +190,8 @@ impl Engine {
         }
     }
 
+    /// Tells the worker that an offer is over. The peers keep its content until they have applied and placed the
+    /// entries up to the current one, since any of those may name it.
     pub(in crate::engine) fn end_ticket(&mut self, ticket: Ticket) {
         let after = self.index.position().index;
         self.out.push_back(Outgoing::Content(ContentCommand::End { ticket, after }));
@@ -171,6 +199,7 @@ impl Engine {
 
     /// The content worker could not read an offered file as it was seen.
     pub(super) fn offer_failed(&mut self, ticket: Ticket) -> Result<(), Fatal> {
+        // The ticket may be that of a client's write, or of a file that is only hashed here.
         self.part_failed(ticket);
         self.end_reading(ticket);
         let Some(id) = self.pending.row_of(ticket) else { return Ok(()) };
@@ -179,6 +208,7 @@ impl Engine {
             // The file is known to be gone. A look at its name could find another thing.
             return self.settle(id);
         }
+        // The file has probably changed, so nothing is proposed until the watcher has seen it again.
         self.pending.unqueue(id);
         self.look_again(id)
     }

@@ -1,7 +1,18 @@
-//! Proposes the rows that are ahead of the log.
+//! Proposes the rows that are ahead of the log, and the writes of clients.
 //!
 //! Only one proposal is in flight at a time. Rows that change meanwhile wait in the outbox, and the next proposal takes
-//! as many of them as fit. So a single edit leaves at once, and a burst forms batches. The rows of services go first.
+//! as many of them as fit. So a single edit leaves at once, and a burst forms batches. The rows of services go first,
+//! because a takeover loses what was not sent.
+//!
+//! A *draft* is a proposal in the making. A large file is *offered* to the other nodes, and can be drafted once a
+//! majority holds it. A *zone* is the directory of one service, or the whole folder.
+//!
+//! | file | job |
+//! |---|---|
+//! | `draft` | the draft, and what it knows of the rows in it |
+//! | `order` | finds an order of creations, renames and deletions that the log can apply |
+//! | `places` | answers the questions of `order` from the rows and the index |
+//! | `draft_rows` | turns one row into operations |
 
 mod draft;
 mod draft_rows;
@@ -39,19 +50,22 @@ use crate::placed::LocalId;
 /// If so many rows wait while large files travel, the next draft waits a moment. Each draft looks at all of them again,
 /// and every file that arrives would cause one.
 const WAITING_ROWS_MANY: usize = 128;
-/// Refused forms of one proposal that are remembered. Only one that went to two leaders can still be committed.
+/// The most refused attempts at one proposal that are remembered. Only one that went to two leaders can still be
+/// committed.
 const REFUSED_MAX: usize = 4;
 
 impl Engine {
     /// Proposes what waits, if nothing is in flight.
     pub(in crate::engine) fn propose(&mut self) -> Result<(), Fatal> {
+        // These three can add rows to the outbox.
         self.review_needed_files()?;
         self.compare_renamed()?;
         self.weigh_deletions()?;
         if !self.is_live() || self.outbound.in_flight.is_some() {
             return Ok(());
         }
-        // Parts of cuts take turns with all else, so that a long cut costs no program its lock.
+        // A cut can need many proposals. They take turns with all else, so that no program loses a lock because its
+        // renewal had to wait.
         if !self.outbound.was_cut {
             self.propose_cut()?;
         }
@@ -61,6 +75,7 @@ impl Engine {
         self.propose_cut()
     }
 
+    /// Proposes the next part of a cut, if one is ready. It gets a proposal to itself.
     fn propose_cut(&mut self) -> Result<(), Fatal> {
         let Some(entry) = self.draft_cut()? else { return Ok(()) };
         let mut draft = Draft::default();
@@ -68,11 +83,16 @@ impl Engine {
         for op in entry.ops {
             draft.push(op, Flight::Forgotten, 0);
         }
-        // Below that level, an earlier time could turn the time of the past back.
-        let paused_ms = entry.wall_ms.filter(|_| self.index.level() >= Level::DEFAULTS);
-        self.send_at(draft, paused_ms.unwrap_or_else(|| self.wall_now_ms()))
+        // A cut bears the time of its pause, so that a restore to a time has no later writes. Below that level the log
+        // treats it like any entry, and an earlier time could turn the clock of the recorded past back.
+        let wall_ms = match entry.wall_ms {
+            Some(paused_ms) if self.index.level() >= Level::DEFAULTS => paused_ms,
+            _ => self.wall_now_ms(),
+        };
+        self.send_at(draft, wall_ms)
     }
 
+    /// Proposes everything but cuts: rows, writes of clients and housekeeping.
     fn propose_rows_and_writes(&mut self) -> Result<(), Fatal> {
         self.end_first_files()?;
         self.find_files_to_untrack()?;
@@ -84,31 +104,15 @@ impl Engine {
         if idle && self.cluster.retention.before_ms.is_none() && !self.has_late_locks() {
             return Ok(());
         }
+        // This pause only saves work. A client's write is not kept waiting for that.
         if self.clock.now_ms < self.outbound.next_draft_ms && self.outbound.api_writes.is_empty() {
             return Ok(());
         }
         let mut draft = Draft::default();
-        let is_paced = self.outbound.pace.waits(self.clock.now_ms);
-        let may_propose = self.may(Activity::Propose) && !self.awaits_first_level();
-        if may_propose && self.waits_for_space() {
-            // Other files wait for space, as on any host: a program may have cut one short, and the admin may repair it.
-            let queues = self.service_queues()?;
-            self.draft_queues(queues, &mut draft)?;
-            self.draft_directory_times(&mut draft)?;
-        } else if may_propose && !is_paced {
-            // They come first: a new file may need a name that one of them has.
-            for id in self.files_to_untrack(OPS_MAX / 2)? {
-                draft.push(Op::Untrack { id }, Flight::Forgotten, 0);
-            }
-            self.draft_rows(&mut draft)?;
-            self.draft_directory_times(&mut draft)?;
-            for (op, bytes) in self.copies_of_edits()? {
-                if draft.has_room(bytes) {
-                    draft.push(op, Flight::Forgotten, bytes);
-                }
-            }
-        } else if may_propose && !self.has_files_to_untrack() {
-            self.draft_between_batches(&mut draft)?;
+        // The founder of a cluster keeps its files back until the log has its level, so that the recorded past begins
+        // with an empty folder. Neither that nor a halt stops the rest: a paused node still renews locks.
+        if self.may(Activity::Propose) && !self.awaits_first_level() {
+            self.draft_folder_changes(&mut draft)?;
         }
         if draft.has_room(0) {
             // If the log refuses one of these, its lock is late again.
@@ -117,8 +121,8 @@ impl Engine {
             }
         }
         self.draft_api_writes(&mut draft)?;
-        if let Some(before_wall_ms) =
-            self.cluster.retention.before_ms.take_if(|_| draft.has_room(0))
+        if draft.has_room(0)
+            && let Some(before_wall_ms) = self.cluster.retention.before_ms.take()
         {
             // If the log refuses it, the next check finds the same rows.
             draft.push(Op::PruneHistory { before_wall_ms }, Flight::Forgotten, 0);
@@ -126,16 +130,52 @@ impl Engine {
         if draft.ops.is_empty() { Ok(()) } else { self.send(draft) }
     }
 
+    /// Drafts the changes of this disk, as far as its free space and the pace of bulk work allow.
+    fn draft_folder_changes(&mut self, draft: &mut Draft) -> Result<(), Fatal> {
+        if self.waits_for_space() {
+            // Only services are sent from a full disk. A program may have cut another file short for lack of space, and
+            // the admin can still repair that one while it has not spread.
+            let queues = self.service_queues()?;
+            self.draft_queues(queues, draft)?;
+            return self.draft_directory_times(draft);
+        }
+        if self.outbound.pace.waits(self.clock.now_ms) {
+            // The other hosts have yet to place an earlier batch. Services need not wait for that, unless files have to
+            // be untracked, which must precede all rows.
+            if !self.has_files_to_untrack() {
+                self.draft_between_batches(draft)?;
+            }
+            return Ok(());
+        }
+        // Files that have become ignored leave the log first: a new file may need a name that one of them has.
+        for id in self.files_to_untrack(OPS_MAX / 2)? {
+            draft.push(Op::Untrack { id }, Flight::Forgotten, 0);
+        }
+        self.draft_rows(draft)?;
+        self.draft_directory_times(draft)?;
+        // An edit that another host's rename has carried off, such as into a backup, gets a conflict copy at its path.
+        for (op, bytes) in self.copies_of_edits()? {
+            if draft.has_room(bytes) {
+                draft.push(op, Flight::Forgotten, bytes);
+            }
+        }
+        Ok(())
+    }
+
     /// Puts as many rows of the outbox into a draft as fit, and notes why the others have to wait.
     fn draft_rows(&mut self, draft: &mut Draft) -> Result<(), Fatal> {
         let mut queues = self.service_queues()?;
-        let is_alone =
+        // Whether all waiting rows, if there are any, belong to one service.
+        let is_one_service =
             queues.first().map_or(0, |first| first.rows.len()) == self.pending.queued_count();
-        if !is_alone && !self.order.services.zones().is_empty() {
-            // Otherwise standbys would get a backlog to place before a service's next change, or a takeover.
+        if !is_one_service && !self.order.services.zones().is_empty() {
+            // Beside a service, other files always go in small batches. Otherwise standbys would get a backlog to place
+            // before the service's next change, or before a takeover.
             self.outbound.pace.share(self.clock.now_ms);
         }
-        if std::mem::take(&mut self.outbound.is_crowded) || is_alone {
+        // The queue of the whole folder has the rows of services too. It is used alone if services have filled the last
+        // draft and could starve other files, or if it has no other rows.
+        if std::mem::take(&mut self.outbound.is_crowded) || is_one_service {
             queues.clear();
         }
         queues.push(ZoneRows {
@@ -148,7 +188,7 @@ impl Engine {
     /// Drafts the rows of services while the next batch has to wait, unless they are bulk work themselves.
     fn draft_between_batches(&mut self, draft: &mut Draft) -> Result<(), Fatal> {
         let mut queues = self.service_queues()?;
-        queues.retain(|it| it.rows.len() <= self.outbound.pace.ops_max(self.clock.now_ms));
+        queues.retain(|queue| queue.rows.len() <= self.outbound.pace.ops_max(self.clock.now_ms));
         if queues.is_empty() {
             return Ok(());
         }
@@ -158,8 +198,11 @@ impl Engine {
 
     /// Drafts a batch of each queue, until the draft is full.
     fn draft_queues(&mut self, queues: Vec<ZoneRows>, draft: &mut Draft) -> Result<(), Fatal> {
+        // Two features have to be up to date before any row is judged: the order between a service's databases and its
+        // other files, and the cuts, which decide whose rows are sent singly.
         self.begin_commit_order();
         self.step_cuts(CutEvent::BeforeFiles)?;
+        // Edited ignore files head each batch, because the rows that their rules would ignore wait for them.
         let edited_rules = self.edited_rules();
         draft.rules = self.rules_to_come()?;
         let mut queues = queues.into_iter();
@@ -178,37 +221,47 @@ impl Engine {
         Ok(())
     }
 
-    /// Drafts rows in this order, up to the size of a batch.
+    /// Drafts rows in this order, up to the size of a batch, and notes why the others wait. Returns `Full` if the draft
+    /// has no room left, and otherwise `Taken`.
     fn draft_batch(&mut self, ids: Vec<LocalId>, draft: &mut Draft) -> Result<Drafted, Fatal> {
         let ops_max = self.outbound.pace.ops_max(self.clock.now_ms).saturating_add(draft.ops.len());
         let mut waiting = 0;
         let mut outcome = Drafted::Taken;
+        // The renames that are passed over. Later rows wait for them: programs rename a file into place, and then write
+        // the file that names it.
         let mut renames = WaitingRenames::default();
         let sees_all = ids.len() < OPS_MAX;
         for id in ids.into_iter().take(OPS_MAX) {
             if draft.ops.len() >= ops_max && self.brings_file(id)? {
                 break;
             }
-            // What a large file waits for must not wait for large files.
+            // A row that an offered file needs must not wait for large files, or the two would wait for each other. An
+            // offered file itself is exempt from the waits with a time limit, since it is what those wait for.
             let is_urgent = draft.needed_by_offers.contains(&id);
             let is_large = is_urgent || self.pending.is_offered(id);
             if !is_large && let Some(first) = self.large_file_before(id) {
-                // Such rows keep their order, and all of them are released together.
+                // A small change must not overtake a large file that was saved before it. Such rows keep their places in
+                // the outbox, and all of them are released together.
                 self.pending.note_blocker(id, Blocker::LargeFile(Some(first)));
                 continue;
             }
             let drafted = if self.waits_for_cuts(id)? {
+                // Its service is about to get cuts again, and a single file would mix two of its moments.
                 Drafted::Blocked(Blocker::Cuts)
             } else if !is_large
                 && !draft.is_done(id)
                 && let Some(rename) = self.rename_before(id, &renames)?
             {
+                // It may name the file that an earlier, waiting rename puts in place.
                 Drafted::Blocked(Blocker::LargeFile(Some(rename)))
             } else if !is_urgent && let Some(blocker) = self.strict_blocker(id, draft)? {
                 Drafted::Blocked(blocker)
-            } else if !is_urgent && self.waits_for_commits(id, |it| draft.is_done(it))? {
+            } else if !is_urgent && self.waits_for_commits(id, |row| draft.is_done(row))? {
+                // No entry may have a database that names a missing file. So a database waits for new files, and a
+                // deletion waits for the databases.
                 Drafted::Blocked(Blocker::Commits)
             } else if let Some(link) = self.link_to_deleted_row(id)? {
+                // The link would lead nowhere on the other hosts until its own change arrives.
                 Drafted::Blocked(Blocker::Link(link))
             } else {
                 self.draft_with_successors(id, is_large, draft)?
@@ -218,7 +271,8 @@ impl Engine {
                     outcome = Drafted::Full;
                     break;
                 }
-                // It keeps its place, unless rows behind it would never get their turn.
+                // A row that waits for a large file keeps its place, so that later changes stay behind it. That is only
+                // possible if a draft sees the whole outbox: otherwise the rows beyond would never get their turn.
                 Drafted::Blocked(
                     blocker @ (Blocker::LargeFile(_) | Blocker::Needs(_, Delay::LargeFile)),
                 ) if sees_all => {
@@ -227,10 +281,13 @@ impl Engine {
                     waiting += 1;
                 }
                 Drafted::Blocked(blocker) => {
+                    // It goes to the end of the outbox.
                     self.pending.block(id, blocker);
                     if blocker == Blocker::Directory {
+                        // If the directory is gone, no event would ever end this wait.
                         self.check_directory_of(id)?;
                     }
+                    // The rows that this large file needs become urgent for the rest of the draft.
                     if self.pending.is_offered(id)
                         && self.awaited_by(PendingItem::Row(id))?.0 == Tie::Need
                     {
@@ -250,8 +307,10 @@ impl Engine {
         Ok(outcome)
     }
 
-    /// Puts a row into a draft. A database comes after the successors that it takes along, so those that do not fit into
-    /// its change go just before it.
+    /// Puts a row into a draft. A service's database takes its *successors* along: files that have reused the name of a
+    /// deleted one, and that this version of the database may name while the former version names the deleted file.
+    ///
+    /// The successors come first, so those that do not fit into the database's change go just before it.
     fn draft_with_successors(
         &mut self,
         id: LocalId,
@@ -264,9 +323,11 @@ impl Engine {
         }
         let before = draft.savepoint();
         for row in successors.into_iter().chain([id]) {
+            // None of them waits for large files, as `true` says: the database has waited for its files already.
             match self.draft_in_order(row, true, draft)? {
                 Drafted::Taken => draft.ring_is_closed(),
                 Drafted::Blocked(blocker) => {
+                    // Without the database, the successors would replace files that its former version names.
                     draft.return_to(before);
                     return Ok(Drafted::Blocked(if row == id {
                         blocker
@@ -285,19 +346,22 @@ impl Engine {
         Ok(self.seen_stat(id)?.is_some_and(|stat| stat.kind == pickbox_types::stat::Kind::File))
     }
 
-    /// Why a row waits because of `order=strict`. A large file that needs its name may still take it along.
+    /// Why a row waits because of the rule `order=strict`: for an earlier large file, or, if it is a deletion, for the
+    /// edit of an index that may still name the deleted file. A large file that needs its name may still take it along.
     fn strict_blocker(&self, id: LocalId, draft: &mut Draft) -> Result<Option<Blocker>, Fatal> {
         if let Some(blocker) = self.wait_strictly(id, id, &mut draft.needs)? {
             return Ok(Some(blocker));
         }
         let Some(edit) = self.edit_before(id)? else { return Ok(None) };
+        // If the edit needs this deletion, the two would wait for each other.
         let waits = !draft.is_done(edit) && !draft.needs.has(self, edit, id)?;
         Ok(waits.then_some(Blocker::StrictOrder(Some(edit))))
     }
 
     /// Adds the times of the directories that users changed.
     fn draft_directory_times(&mut self, draft: &mut Draft) -> Result<(), Fatal> {
-        // Not while the rows are drafted: one that is taken back would have its time sent again and again.
+        // This is not noted while the rows are drafted: a directory that the draft takes back again would have its time
+        // sent in every pass.
         for id in draft.directories() {
             self.directory_proposed(id);
         }
@@ -315,6 +379,7 @@ impl Engine {
         self.send_at(draft, self.wall_now_ms())
     }
 
+    /// Proposes a draft with this time of day, in milliseconds since 1970.
     fn send_at(&mut self, draft: Draft, wall_ms: u64) -> Result<(), Fatal> {
         for path in draft.versions() {
             self.outbound.traffic.pace.went(path, self.clock.now_ms);
@@ -344,21 +409,28 @@ impl Engine {
         Ok(())
     }
 
+    /// Adds the waiting writes of clients in their order, as far as they can share one entry.
     fn draft_api_writes(&mut self, draft: &mut Draft) -> Result<(), Fatal> {
         if !self.knows_leader() {
-            // A write that was never proposed can still be refused without doubt.
+            // No proposal can succeed now. As long as a write was never proposed, its client can be told for certain
+            // that it had no effect.
             return Ok(());
         }
         let mut written = WriteSet::default();
         let mut later = Vec::new();
         while let Some(mut write) = self.outbound.api_writes.pop_front() {
+            // One majority must hold all large contents of an entry. A write that would break this waits, without
+            // holding up those behind it.
             if !self.joins(&write, draft.holders_mut()) {
                 later.push(write);
                 continue;
             }
             let bytes = write.bytes();
+            // The position of the entry becomes the token of a lock, and no two holders may get the same token.
             let is_second_lock = write.takes_lock() && draft.gives_lock;
+            // A restore sets the former permissions in the same entry, so that no node shows its bytes with others.
             let rights = self.rights_of(&write)?;
+            // Clients name a version by its entry, so `written` lets an entry change each path only once.
             if !draft.has_room(bytes + rights.len() * RIGHTS_BYTES)
                 || is_second_lock
                 || !written.take(&write.paths())
@@ -367,6 +439,7 @@ impl Engine {
                 break;
             }
             draft.gives_lock |= write.takes_lock();
+            // The peers must keep its large contents until the outcome is known.
             self.contents.undecided_offers.extend(write.large.keys());
             write.goes_out();
             let op = write.op();
@@ -389,8 +462,10 @@ impl Engine {
 
     /// The log refused the proposal, so its rows and writes wait again.
     pub(in crate::engine) fn refused(&mut self, serial: Serial) -> Result<(), Fatal> {
-        let matches = self.outbound.in_flight.as_ref().is_some_and(|f| f.proposal.serial == serial);
-        if !matches {
+        let is_current =
+            self.outbound.in_flight.as_ref().is_some_and(|sent| sent.proposal.serial == serial);
+        if !is_current {
+            // A late refusal of an earlier proposal says nothing about this one.
             return Ok(());
         }
         let Some(in_flight) = self.outbound.in_flight.take() else { return Ok(()) };
@@ -400,7 +475,8 @@ impl Engine {
         self.give_back(in_flight)
     }
 
-    /// Puts the rows and writes of a proposal back into their queues.
+    /// Puts the writes of a proposal back into their queue. Its rows are compared anew instead of being repeated, since
+    /// the folder may have changed.
     pub(in crate::engine) fn give_back(&mut self, in_flight: InFlight) -> Result<(), Fatal> {
         self.note_flight(None);
         self.disk.times.send_again(self.clock.now_ms);
@@ -409,6 +485,7 @@ impl Engine {
             match flight {
                 Flight::Row(row) | Flight::Name(row) => rows.push(row.id),
                 Flight::Api(mut write) => {
+                    // The members may have changed, and with them the majority for its large contents.
                     self.recheck_holders(&mut write);
                     self.outbound.api_writes.push_front(write);
                 }

@@ -1,7 +1,8 @@
-//! Offers large files as [`super::changing`] plans it, and proposes snapshots of files that have changed since.
+//! Offers large files to the other nodes as [`super::changing`] plans it, and proposes the snapshots among them.
 //!
-//! A change does not end the offer of a snapshot. Once a majority holds the copy, the row describes the copy instead of
-//! the file, as if the watcher were late, and is proposed like any other. Afterwards the file is read again.
+//! A *snapshot* is a private copy of a file that keeps changing, or of an SQLite database in use. A change of the file
+//! does not end its offer. Once a majority holds the copy, the row describes the copy instead of the file, as if the
+//! watcher were late, and is proposed like any other. Afterwards the file is read again.
 
 use pickbox_types::observation::Hint;
 use pickbox_types::record::Body;
@@ -19,7 +20,8 @@ use crate::placed::{LocalId, Placed};
 /// How long after its snapshot was due a changing file counts as stalled.
 const OVERDUE_MS: u64 = 5_000;
 
-/// How a large file is getting on towards a majority.
+/// How a large file is getting on towards a majority. Reports use it to tell a slow transfer from one that needs
+/// attention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::engine) enum Sending {
     /// The nodes that it needs are receiving it, or the files before it.
@@ -31,8 +33,9 @@ pub(in crate::engine) enum Sending {
 }
 
 impl Engine {
-    /// Offers a large file that is not read yet, or lets it rest. `sighted` is the hint of the watcher's look, if that
-    /// is being taken in and found the file ready to be read. Returns false if such a look is needed first.
+    /// Offers a large file that is not read yet, or lets it rest between two versions. `sighted` is the hint of the
+    /// watcher's look, if that is being taken in and found the file ready to be read. Returns false if such a look is
+    /// needed first: without one, a program may be in the middle of writing the file.
     pub(in crate::engine) fn read_large(
         &mut self,
         id: LocalId,
@@ -40,6 +43,7 @@ impl Engine {
         stat: Stat,
         sighted: Option<Hint>,
     ) -> Result<bool, Fatal> {
+        // The snapshot is finished first. If each change began a new offer, the file would never arrive.
         if self.contents.snapshots.is_on_offer(id) {
             return Ok(true);
         }
@@ -47,13 +51,14 @@ impl Engine {
         let is_flushed = self.clients.barriers.flushes.wait_for(id);
         let urgency = if is_flushed { Urgency::Flush } else { Urgency::Normal };
         let now_ms = self.clock.now_ms;
-        match self.contents.changing.plan(id, (stat, hint), urgency, now_ms) {
+        match self.contents.changing.plan(id, stat, hint, urgency, now_ms) {
             ReadPlan::Read(reading) => {
                 let peers = self.peers();
                 let quorum = self.quorum();
-                if self.offer_to(id, row, reading, (peers, quorum))?.is_some() {
+                if self.offer_to(id, row, reading, peers, quorum)?.is_some() {
                     self.contents.changing.offered(id, stat, reading, now_ms);
                     if reading != Reading::InPlace {
+                        // A flush that begins later cannot be satisfied by this copy.
                         let last_flush = self.clients.barriers.flushes.last_question();
                         self.contents.snapshots.begin(id, row, last_flush);
                     }
@@ -61,6 +66,7 @@ impl Engine {
             }
             ReadPlan::Rest { until_ms } => {
                 self.cancel_offer(id);
+                // A resting file is still to be sent, so later changes wait for it as for an offered one.
                 self.goes_out(id)?;
                 self.rest_until(id, row, until_ms)?;
             }
@@ -68,8 +74,8 @@ impl Engine {
         Ok(true)
     }
 
-    /// Before a row is compared: keeps it at its snapshot, or gives the snapshot up. `sighted` is as for
-    /// [`Self::read_large`].
+    /// Before a row is compared with the log: makes it describe its snapshot, or gives the snapshot up. `sighted` is
+    /// the hint of the watcher's look, if one is being taken in.
     pub(in crate::engine) fn follow_snapshot(
         &mut self,
         id: LocalId,
@@ -78,22 +84,28 @@ impl Engine {
     ) -> Result<(), Fatal> {
         let is_on_offer = self.contents.snapshots.is_on_offer(id);
         let Some(snapshot) = self.contents.snapshots.get_mut(id) else { return Ok(()) };
-        // Readers of a database close it like writers.
+        // A write, also one through another hard link, means that the file has to be read again afterwards. For a
+        // database this hint proves nothing, since readers close it like writers. Its changes are found by the times of
+        // its files.
         if !snapshot.is_of_database()
             && sighted.is_some_and(|hint| hint.has(Hint::WROTE.with(Hint::LINKED)))
         {
             snapshot.outdate();
         }
         let stays = if is_on_offer {
-            // A long download is complete when it is closed, and must not wait for its first half.
+            // A snapshot that was taken only because the file stayed open is given up when the file is closed: a long
+            // download is complete then, and must not wait for its first half. The snapshot of a database, or of a file
+            // that keeps changing, stays, since a newer one would be outdated just as soon.
             let is_closed = sighted.is_some_and(|hint| !hint.has(Hint::HOT));
             !is_closed || snapshot.is_of_database() || self.contents.changing.due_ms(id).is_some()
         } else {
-            // Until the end of the pass, so that a rename or a conflict that the log decided can be placed.
+            // The offer is over. If the log has the snapshot and nothing newer was read, the row describes it until the
+            // end of the pass. It then has no local change that keeps a rename or a conflict from being placed.
             let body = row.seen.as_ref().and_then(|seen| seen.body.as_ref());
             snapshot.has(row.base.as_ref().map(|base| &base.view.body))
                 && (body.is_none() || snapshot.has(body))
         };
+        // A snapshot does not fit after a rename or a change of permissions: older bytes must not appear under those.
         if !stays || !snapshot.fits(row) {
             if is_on_offer {
                 self.cancel_offer(id);
@@ -112,14 +124,18 @@ impl Engine {
         id: LocalId,
         ticket: Ticket,
         row: &Placed,
-        Part { content, size, holders }: Part,
+        part: Part,
         stat: Stat,
     ) -> Result<(), Fatal> {
+        let Part { content, size, holders } = part;
         let Some(snapshot) = self.contents.snapshots.get(id) else { return Ok(()) };
+        // The copy is proposed with the permissions of the row. If the file had others when it was copied, the bytes
+        // could reach the wrong readers. This is checked once: the worker reports again for each further holder.
         let may_propose = snapshot.is_held()
-            || snapshot.fits_stat(&stat) && self.has_attributes_of_row(row, &stat);
-        let Some(snapshot) = self.contents.snapshots.get_mut(id).filter(|_| may_propose) else {
-            return self.offer_failed(ticket);
+            || (snapshot.fits_stat(&stat) && self.has_attributes_of_row(row, &stat));
+        let snapshot = match self.contents.snapshots.get_mut(id) {
+            Some(snapshot) if may_propose => snapshot,
+            _ => return self.offer_failed(ticket),
         };
         snapshot.hold(stat, Body::File { size, content });
         self.database_copy_is_held(id, row, size);
@@ -128,17 +144,18 @@ impl Engine {
         self.settle(id)
     }
 
-    /// Whether a row has the access list that its file had with this `stat`. The watcher reports an open file rarely.
+    /// Whether a row has the access list and attributes that its file had with this `stat`. The watcher reports an open
+    /// file rarely, so they are read again if the file has changed since its last report.
     fn has_attributes_of_row(&mut self, row: &Placed, stat: &Stat) -> bool {
         row.seen.as_ref().is_some_and(|seen| {
             stat.ctime <= seen.stat.ctime
                 || self
-                    .read_attributes((row.parent, &row.name), stat, Some(seen))
+                    .read_attributes(row.parent, &row.name, stat, Some(seen))
                     .is_ok_and(|read| seen.has(&read.attached))
         })
     }
 
-    /// A change of a row is in the log.
+    /// A change of a row is in the log. Later changes stop waiting for it, and its next version is spaced from now on.
     pub(in crate::engine) fn large_file_landed(&mut self, id: LocalId) {
         self.order.content_is_sent(id);
         if self.contents.snapshots.get(id).is_some() {
@@ -148,9 +165,11 @@ impl Engine {
         }
     }
 
-    /// Has the files read again that changed while their snapshots were on offer.
+    /// Forgets the snapshots whose offers are over, and asks for a new reading of the files that have changed
+    /// meanwhile.
     pub(in crate::engine) fn end_snapshots(&mut self) -> Result<(), Fatal> {
         for id in self.contents.snapshots.ended() {
+            // The row has to describe the proposed copy until the outcome is known.
             if self.pending.is_in_flight(id) {
                 continue;
             }
@@ -161,16 +180,19 @@ impl Engine {
             if self.end_snapshot(id, &mut row)? {
                 self.settle(id)?;
             } else if row.content().is_some() {
+                // The row has the file as it is, so the file no longer counts as changing.
                 self.contents.changing.forget(id);
             }
         }
         Ok(())
     }
 
-    /// Forgets the snapshot of a row. Returns whether the row described it and its file has changed since.
+    /// Forgets the snapshot of a row. If the row described it and the file has changed since, the content of the row
+    /// becomes unknown, so that the file is read again. Returns whether that is so.
     fn end_snapshot(&mut self, id: LocalId, row: &mut Placed) -> Result<bool, Fatal> {
         let in_log = row.base.as_ref().map(|base| &base.view.body);
         if self.contents.snapshots.get(id).is_some_and(|snapshot| snapshot.has(in_log)) {
+            // The reported lag of a service shrinks by what this copy has brought to the log.
             self.lags.snapshot_is_in_log(id);
         }
         let outdated = self.contents.snapshots.remove(id).filter(OfferedSnapshot::is_outdated);
@@ -186,6 +208,7 @@ impl Engine {
     /// How the large file of a row is getting on. `None` if it does not wait for a majority or for a snapshot.
     pub(in crate::engine) fn sending(&self, id: LocalId) -> Option<Sending> {
         let offer = self.pending.offer(id);
+        // It has its majority, and only waits for a proposal.
         if offer.is_some_and(|offer| offer.holders.is_some()) {
             return None;
         }
@@ -193,6 +216,7 @@ impl Engine {
         if ticket.is_some_and(|ticket| self.contents.transfers.is_advancing(id, ticket)) {
             return Some(Sending::Advancing);
         }
+        // The offers of a changing file are expected to fail until it is copied as it is.
         match self.contents.changing.due_ms(id) {
             Some(due_ms) if self.clock.now_ms < due_ms + OVERDUE_MS => {
                 Some(Sending::AwaitsSnapshot { due_ms })

@@ -1,4 +1,9 @@
 //! The snapshots of changing files that are on their way to the log.
+//!
+//! A *snapshot* is a private copy of a large file that keeps changing, or of an SQLite database in use. It is *offered*
+//! to the other nodes in place of the file, and later writes do not end that offer. Once a majority holds it, the row
+//! describes the copy and is proposed like any other. This file remembers what is needed to do that safely, and to read
+//! the file again afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +17,8 @@ use crate::placed::{LocalId, Placed, Seen};
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Snapshots {
     all: BTreeMap<LocalId, OfferedSnapshot>,
-    /// The rows whose snapshot is not on offer any more.
+    /// The rows whose snapshot is not on offer any more. They stay in `all` until the engine has checked whether the
+    /// file must be read again.
     ended: BTreeSet<LocalId>,
 }
 
@@ -21,11 +27,12 @@ pub(in crate::engine) struct Snapshots {
 pub(super) struct OfferedSnapshot {
     /// The row when the offer began.
     offered: Placed,
-    /// The number of the last flush that had asked the watcher by then. Later ones may wait for later writes.
+    /// The number of the last flush that had asked the watcher when the offer began. A later flush may wait for writes
+    /// that the copy lacks.
     last_flush: u64,
     /// The `stat` and the content of the copy, once a majority holds it.
     held: Option<(Stat, Body)>,
-    /// Whether the file may have changed since.
+    /// Whether the file may have changed since the copy began, so that it has to be read again afterwards.
     is_outdated: bool,
     /// Whether it is the copy of an SQLite database, which may have any size.
     is_of_database: bool,
@@ -43,7 +50,8 @@ impl OfferedSnapshot {
             && now.xattrs == then.xattrs
     }
 
-    /// Whether this is a large file with the mode and the owner that the offered one had.
+    /// Whether a file still has the mode and the owner that the offered one had, and still needs a snapshot. One that
+    /// has become small goes into the log as it is. A database needs a consistent copy at any size.
     pub(super) fn fits_stat(&self, stat: &Stat) -> bool {
         let has_rights = |then: &Seen| (then.stat.mode, then.stat.ids()) == (stat.mode, stat.ids());
         stat.kind == Kind::File
@@ -78,12 +86,14 @@ impl OfferedSnapshot {
         self.is_outdated
     }
 
-    /// Makes a look at the file describe the copy; until a majority holds that, the content is unknown. The inode
-    /// stays the current one, so that renames are still recognised. Returns whether `seen` changed.
+    /// Makes `seen`, the row's picture of the file, describe the copy, so that the copy is what gets proposed. Until a
+    /// majority holds the copy, the content is unknown. The inode stays the current one, so that renames are still
+    /// recognised. Returns whether `seen` changed.
     pub(super) fn show(&mut self, seen: &mut Seen) -> bool {
         if self.has(seen.body.as_ref()) {
             return false;
         }
+        // The file's own times are about to be overwritten, so this is the last chance to notice that it has changed.
         let is_as_offered = |then: &Seen| then.stat.same_to_ctime(&seen.stat);
         self.is_outdated |= !self.offered.seen.as_ref().is_some_and(is_as_offered);
         let Some((Stat { size, mtime, ctime, .. }, body)) = self.held.clone() else {
@@ -136,7 +146,8 @@ impl Snapshots {
         self.all.contains_key(&id) && !self.ended.contains(&id)
     }
 
-    /// Whether the version of a row that reached the log has everything that the flush with this number waits for.
+    /// Whether the version of a row that reached the log has everything that the flush with this number waits for. A
+    /// snapshot that began before the flush may lack writes, and the flush then has to wait for the next version.
     pub(in crate::engine) fn satisfies_flush(&self, id: LocalId, flush: u64) -> bool {
         self.all.get(&id).is_none_or(|snapshot| flush <= snapshot.last_flush)
     }

@@ -4,6 +4,9 @@
 //! ways: the same bytes come into the folder otherwise, the file is deleted, or the offer is never committed. No single
 //! event tells that. So each content is checked again and again until the log names it for no file that this disk still
 //! lacks, and is released then.
+//!
+//! *Staging* is the directory beside the folder in which contents wait to be placed. This file has only the queue of
+//! candidates; `staging_sweep.rs` checks them.
 
 use std::collections::VecDeque;
 
@@ -13,7 +16,9 @@ use pickbox_types::content_id::ContentId;
 use crate::contents::EndedOffer;
 use crate::contents::message::OfferId;
 
-/// Most contents in the queue. Offers are taken beyond it, since all those of a cut end at once.
+/// The most contents in the queue. Further ones are not checked, and at worst stay in staging until the next start.
+/// Ended offers are queued beyond this bound: all those of a cut end at once, and the content worker keeps each until
+/// the check has answered it.
 const CANDIDATES_MAX: usize = 65_536;
 
 /// The contents that have to be checked.
@@ -21,7 +26,8 @@ const CANDIDATES_MAX: usize = 65_536;
 pub(in crate::engine) struct StagingGc {
     /// The queue.
     waiting: VecDeque<GcCandidate>,
-    /// The contents that the start found in staging.
+    /// The contents that the start found in staging. They are checked once, apart from the queue, since it is not known
+    /// what brought them.
     found: Vec<ContentId>,
 }
 
@@ -30,7 +36,8 @@ pub(in crate::engine) struct StagingGc {
 pub(super) struct GcCandidate {
     pub(super) content: ContentId,
     pub(super) source: StagedBy,
-    /// The last entry that may name it.
+    /// The last entry that may name it. Until that is applied, the index cannot tell whether the content is needed.
+    /// Only an offer comes ahead of its entry, so all others have zero here.
     pub(super) after: Index,
 }
 
@@ -39,10 +46,11 @@ pub(super) struct GcCandidate {
 pub(super) enum StagedBy {
     /// By this offer of a peer, which has ended.
     Offer(NodeId, OfferId),
+    /// This node fetched it, because the log names it.
     Fetched,
     /// It may still be on its way, but no file waits for it any more.
     Unwanted,
-    /// The engine wrote it from a log entry.
+    /// The engine wrote it from a log entry, so the content worker does not know of it.
     Stashed,
 }
 
@@ -91,7 +99,7 @@ impl StagingGc {
         self.waiting.pop_front()
     }
 
-    /// Puts a content at the end of the queue.
+    /// Puts a content at the end of the queue, within the bound of [`CANDIDATES_MAX`].
     pub(super) fn add(&mut self, candidate: GcCandidate) {
         if self.waiting.len() < CANDIDATES_MAX || matches!(candidate.source, StagedBy::Offer(..)) {
             self.waiting.push_back(candidate);

@@ -1,4 +1,8 @@
-//! Releases contents in staging that this node does not need any more. [`super::staging_gc`] has the queue.
+//! Releases the contents in staging that this node does not need any more.
+//!
+//! *Staging* is the directory beside the folder in which contents wait to be placed. The content worker puts them
+//! there, when a peer *offers* one ahead of its entry or when this node *fetches* one. No single event says that a
+//! content has become useless, so the candidates ([`super::staging_gc`]) are checked again and again.
 
 use pickbox_types::content_id::ContentId;
 
@@ -10,6 +14,19 @@ use crate::engine::state::Engine;
 
 /// Contents checked in one tick.
 const LOOKS_PER_TICK: usize = 256;
+
+/// Why a content has to stay in staging, or its fetch has to go on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum StillNeeded {
+    /// An entry that is not applied yet may name it, and this node may be one of the majority that holds it.
+    EntryToCome,
+    /// It is being fetched. Releasing it would end the fetch, and whoever asked for it would wait for ever.
+    BeingFetched,
+    /// The log names it for a file that this disk does not show yet.
+    Unplaced,
+    /// A corrupt file is to be repaired with it.
+    Repair,
+}
 
 impl Engine {
     /// Moves the contents that the start found and that no file needs into the history. The offers that brought them
@@ -23,10 +40,11 @@ impl Engine {
         Ok(())
     }
 
-    /// No file waits for this content any more, although it may be on its way.
+    /// Notes that a file or client has stopped waiting for a content. If it is being fetched, the sweep ends that fetch
+    /// unless another one still wants it.
     pub(in crate::engine) fn release_unwanted(&mut self, content: Option<ContentId>) {
-        if let Some(content) =
-            content.filter(|content| self.contents.transfers.fetching.contains(content))
+        if let Some(content) = content
+            && self.contents.transfers.fetching.contains(&content)
         {
             self.contents.staging_gc.unwanted(content);
         }
@@ -44,29 +62,44 @@ impl Engine {
             || self.clients.drafts.wait_for(content)
     }
 
+    /// Why a candidate cannot be released yet; `None` if it can.
+    fn why_still_needed(&self, candidate: GcCandidate) -> Result<Option<StillNeeded>, Fatal> {
+        let GcCandidate { content, source, after } = candidate;
+        if after > self.index.position().index {
+            return Ok(Some(StillNeeded::EntryToCome));
+        }
+        // Only a candidate that was queued as unwanted may end a fetch, and only if nothing has come to want it since.
+        if self.contents.transfers.fetching.contains(&content)
+            && (source != StagedBy::Unwanted || self.is_wanted(content))
+        {
+            return Ok(Some(StillNeeded::BeingFetched));
+        }
+        if self.unplaced_size(content)?.is_some() {
+            return Ok(Some(StillNeeded::Unplaced));
+        }
+        Ok(self.scrubs.wants(content).then_some(StillNeeded::Repair))
+    }
+
     /// Checks the next contents in staging and releases the useless ones.
     pub(super) fn staging_gc_tick(&mut self) -> Result<(), Fatal> {
         for _ in 0..LOOKS_PER_TICK.min(self.contents.staging_gc.len()) {
             let Some(candidate) = self.contents.staging_gc.pop() else { break };
-            let GcCandidate { content, source, after } = candidate;
-            let is_unwanted = source == StagedBy::Unwanted;
-            let is_coming = self.contents.transfers.fetching.contains(&content);
-            if is_unwanted && !is_coming {
-                // It has arrived, and the queue has another item for that.
+            let GcCandidate { content, source, .. } = candidate;
+            if source == StagedBy::Unwanted && !self.contents.transfers.fetching.contains(&content)
+            {
+                // There is no fetch left to end. If the content has arrived, the queue has another item for that.
                 continue;
             }
-            if after > self.index.position().index
-                || is_coming && (!is_unwanted || self.is_wanted(content))
-                || self.unplaced_size(content)?.is_some()
-                || self.scrubs.wants(content)
-            {
+            if self.why_still_needed(candidate)?.is_some() {
                 self.contents.staging_gc.add(candidate);
                 continue;
             }
+            // The engine wrote this one from a log entry, so it is a real version, and belongs in the history.
             if source == StagedBy::Stashed {
                 self.retire_staged(content, self.me);
                 continue;
             }
+            // The worker keeps the content of an ended offer until it is told to forget that offer.
             if let StagedBy::Offer(origin, id) = source {
                 self.out.push_back(Outgoing::Content(ContentCommand::Forget { origin, id }));
             }

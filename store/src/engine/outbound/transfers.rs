@@ -1,5 +1,9 @@
-//! The state of large contents on their way: offers that peers refuse, and contents that this node cannot fetch (trap
-//! T21). The reasons are for users; no decision depends on them.
+//! What the content worker has reported of large contents on their way: their progress, the offers that peers refuse,
+//! and the contents that this node cannot fetch.
+//!
+//! An *offer* brings a local file to the other nodes, and a *fetch* brings a content here. The worker retries both by
+//! itself. This state lets reports say why a file waits, and tell a transfer that only needs time from one that needs a
+//! person.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -30,7 +34,9 @@ pub(in crate::engine) struct Transfers {
     advancing: AdvancingOffers,
     crawl_in: Crawl,
     crawl_out: Crawl,
+    /// For each offered row, why peers cannot take it.
     refused: HashMap<LocalId, BTreeMap<NodeId, OfferRefusal>>,
+    /// For each fetch that has failed, the last reason.
     missing: HashMap<ContentId, FetchFailure>,
 }
 
@@ -50,7 +56,7 @@ impl Transfers {
         self.advancing = advancing;
     }
 
-    /// The notices about transfers that crawl.
+    /// The notices about transfers that have been very slow for a while.
     pub(in crate::engine) fn notices(&self, now_ms: u64) -> impl Iterator<Item = String> {
         let incoming = self.crawl_in.notice(Direction::In, now_ms);
         incoming.into_iter().chain(self.crawl_out.notice(Direction::Out, now_ms))
@@ -61,7 +67,8 @@ impl Transfers {
         self.refused.remove(&id);
     }
 
-    /// Notes why a peer cannot take the content of a row. Returns whether the reason is new.
+    /// Notes why a peer cannot take the content of a row. Returns whether the reason is new: the peer is asked again
+    /// every few seconds, and a repeated answer is not worth logging.
     pub(super) fn refuse(&mut self, id: LocalId, peer: NodeId, reason: OfferRefusal) -> bool {
         self.refused.entry(id).or_default().insert(peer, reason) != Some(reason)
     }
@@ -72,7 +79,8 @@ impl Transfers {
         refused.map(|(peer, reason)| (*peer, *reason))
     }
 
-    /// Whether the offer of a row only takes time.
+    /// Whether the offer of a row only takes time. A busy peer will come to it, but a full or failing disk needs a
+    /// person.
     pub(super) fn is_advancing(&self, id: LocalId, ticket: Ticket) -> bool {
         self.advancing.contains(ticket)
             && self.refusals(id).all(|(_, reason)| reason == OfferRefusal::Busy)
@@ -83,18 +91,20 @@ impl Transfers {
         self.advancing.open.get(&ticket) == Some(&false)
     }
 
-    /// Whether all fetches only take time: bytes arrive, and each fetch under way gets them or waits behind another
-    /// transfer from the same node.
+    /// Whether all fetches only take time: none has failed, bytes arrive, and each fetch under way gets them or waits
+    /// behind another transfer from the same node. So one transfer that advances cannot hide another that has stalled.
     pub(in crate::engine) fn is_receiving(&self) -> bool {
-        let incoming = || self.progress.iter().filter(|it| it.direction == Direction::In);
-        let flowing = || incoming().filter(|it| it.rate >= FLOWING_RATE_MIN);
-        let is_sending = |peer: &NodeId| flowing().any(|it| it.peers.contains(peer));
-        let mut fetches = incoming().filter(|it| {
-            matches!(it.subject, Some(TransferSubject::Content(content)) if self.fetching.contains(&content))
-        });
+        let incoming =
+            || self.progress.iter().filter(|transfer| transfer.direction == Direction::In);
+        let flowing = || incoming().filter(|transfer| transfer.rate >= FLOWING_RATE_MIN);
+        let is_sending = |peer: &NodeId| flowing().any(|transfer| transfer.peers.contains(peer));
+        // The other incoming transfers are offers of peers, which the log does not name yet.
+        let mut fetches = incoming().filter(|transfer| {
+            matches!(transfer.subject, Some(TransferSubject::Content(content)) if self.fetching.contains(&content))
+});
         self.missing.is_empty()
             && flowing().next().is_some()
-            && fetches.all(|it| it.peers.iter().any(is_sending))
+            && fetches.all(|fetch| fetch.peers.iter().any(is_sending))
     }
 
     /// A content has arrived, or is not needed any more.
@@ -102,7 +112,8 @@ impl Transfers {
         self.missing.remove(&content);
     }
 
-    /// Contents that no reachable node has, or for which no node is reachable.
+    /// The contents that no reachable node has, or for which no node is reachable, in sorted order. Failures of this
+    /// node's own disk are left out.
     pub(in crate::engine) fn missing(&self) -> impl Iterator<Item = ContentId> {
         let is_missing =
             |why| matches!(why, FetchFailure::NobodyHasIt | FetchFailure::NobodyReachable);
@@ -181,8 +192,12 @@ pub(in crate::engine) fn large_content(body: &Body) -> Option<ContentId> {
     }
 }
 
-/// The version of which a row is an edit, if that and the one before had the same permissions. Receivers patch their
-/// spare of the latter, and may not have learnt of new permissions yet.
+/// The large version of which a row is an edit, as a hint to the receivers; `None` if they have to write a new file.
+///
+/// With this hint, a receiver may write the new bytes into its *spare*: the file of the version before that one, which
+/// it has kept. A reader from that time may still hold pages of the spare. So the hint is only given if all three
+/// versions have the same permissions, or private bytes could reach that reader. The sender checks this because a
+/// receiver may not have learnt of new permissions yet.
 pub(in crate::engine) fn basis_of(
     index: &IndexDb,
     row: &Placed,

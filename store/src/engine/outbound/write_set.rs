@@ -13,7 +13,9 @@ use pickbox_types::name::RelPath;
 pub(in crate::engine) struct WriteSet(BTreeSet<RelPath>);
 
 impl WriteSet {
-    /// Adds these paths, unless one of them equals, contains or lies below a path of the set.
+    /// Adds all these paths and returns true, unless one of them equals, contains or lies below a path of the set. Then
+    /// it adds none, since a transaction waits as a whole. Paths above and below count because a step on a directory,
+    /// such as a rename, also affects the paths in it.
     pub(in crate::engine) fn take(&mut self, paths: &[&RelPath]) -> bool {
         let is_apart = !paths.iter().any(|path| self.meets(path));
         if is_apart {
@@ -22,6 +24,7 @@ impl WriteSet {
         is_apart
     }
 
+    /// Whether the set has this path, one above it or one below it.
     fn meets(&self, path: &RelPath) -> bool {
         let mut above = Some(path.clone());
         while let Some(at) = above {

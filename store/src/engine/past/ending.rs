@@ -1,8 +1,9 @@
 //! Deleting a snapshot on full disks.
 //!
-//! A node whose disk is full applies no entry, so it would never learn of the deletion that frees its space. It is told
-//! beside the log, and its history then disregards the snapshot. If the deletion does not follow, the snapshot counts
-//! again, and the node fetches what it has removed.
+//! A snapshot keeps old contents in the history. A node whose disk is full applies no entry, so it would never learn of
+//! the deletion that frees its space. So it is told by a message beside the log, and its history then *disregards* the
+//! snapshot: it may remove what only that snapshot keeps. If the deletion does not follow, the snapshot counts again,
+//! and the node fetches what it has removed.
 
 use pickbox_raft_core::ids::Index;
 use pickbox_types::level::Level;
@@ -44,6 +45,8 @@ impl Engine {
         request: Request,
         name: &SnapshotName,
     ) -> Result<(), Fatal> {
+        // An unknown snapshot frees nothing. The answer is not "no such snapshot", since this node may be behind the
+        // log.
         if self.index.snapshots().named(name).is_none() || self.ending.waiting.len() >= WAITING_MAX
         {
             (request.reply)(Answer::NoSpace);
@@ -51,10 +54,12 @@ impl Engine {
         }
         self.ending.waiting.push((request, self.clock.now_ms + SPACE_WAIT_MS));
         self.snapshot_ends(name, self.index.position().index);
+        // The other disks may be full too, and the deletion needs a majority that can store it.
         self.announce_deletion(name)
     }
 
-    /// Tells the other nodes of the snapshots that an entry of this node has deleted.
+    /// Tells the other nodes of the snapshots that an entry of this node has deleted, since one with a full disk does
+    /// not apply that entry.
     pub(in crate::engine) fn announce_deletions(
         &mut self,
         change: &Change,
@@ -70,7 +75,7 @@ impl Engine {
     }
 
     fn announce_deletion(&mut self, name: &SnapshotName) -> Result<(), Fatal> {
-        // Former versions cannot read the request.
+        // Below this level some members may run a version that cannot read the message.
         if self.index.level() < Level::UNTRACK {
             return Ok(());
         }
@@ -80,9 +85,12 @@ impl Engine {
         })
     }
 
-    /// The snapshot of this name is being deleted, if it is from before an entry.
+    /// Lets the history disregard a snapshot that is being deleted. Only one from before the entry `before` is meant: a
+    /// later one of the same name is another snapshot.
     pub(in crate::engine) fn snapshot_ends(&mut self, name: &SnapshotName, before: Index) {
-        if let Some(snapshot) = self.index.snapshots().named(name).filter(|it| it.index < before)
+        // A node that has space learns of the deletion from the log, and need not risk removing contents in vain.
+        if let Some(snapshot) = self.index.snapshots().named(name)
+            && snapshot.index < before
             && self.waits_for_space()
             && !self.ending.snapshots.contains(snapshot)
         {
@@ -90,17 +98,19 @@ impl Engine {
             self.ending.snapshots.push(snapshot.clone());
             self.ending.until_ms = self.clock.now_ms + DELETION_WAIT_MS;
             self.disk.history.disregard(self.ending.snapshots.clone());
-            // A file that was just exported would keep its space.
+            // Versions stay open for a while after a client has read them, and an open file keeps its space.
             self.clients.content_reads.close_all();
         }
     }
 
-    /// The work of each pass, with or without space.
+    /// Continues the deletions that wait for space, and lets snapshots count again if their deletion has not come. It
+    /// runs in each pass, also on a full disk.
     pub(in crate::engine) fn ending_pass(&mut self) -> Result<(), Fatal> {
         let now_ms = self.clock.now_ms;
         let is_full = self.waits_for_space();
         for (request, until_ms) in std::mem::take(&mut self.ending.waiting) {
             if !is_full {
+                // There is space again, so the request takes the ordinary way into the log.
                 self.read(request)?;
             } else if now_ms < until_ms {
                 self.ending.waiting.push((request, until_ms));
@@ -113,10 +123,12 @@ impl Engine {
             }
         }
         if is_full {
+            // The deletion cannot be applied while the disk is full, so its time has not begun.
             self.ending.until_ms = now_ms + DELETION_WAIT_MS;
         } else if self.ending.deadline().is_some_and(|until_ms| until_ms <= now_ms) {
             self.ending.snapshots.clear();
             self.disk.history.disregard(Vec::new());
+            // If a snapshot still exists, the audit finds its missing contents and has them fetched.
             self.keeping.audit_again();
         }
         Ok(())

@@ -1,4 +1,8 @@
-//! Answers requests about the past from the index.
+//! Answers requests about the *exact past*: the tree after any entry of the log, the changes between entries, and the
+//! contents of their versions.
+//!
+//! The index has the rows. This file cuts them into pages that fit into one answer, and adds names of authors and what
+//! this node knows about the bytes.
 
 use std::ops::ControlFlow;
 
@@ -25,7 +29,7 @@ const ENTRY_BYTES: usize = 512;
 /// One byte of a name becomes at most so many in JSON.
 const ESCAPED_BYTES: usize = 8;
 
-/// What is left of a page.
+/// How much of a page is used. The bytes are an upper bound for its JSON.
 #[derive(Debug, Default)]
 struct PageRoom {
     items: usize,
@@ -61,6 +65,8 @@ impl Engine {
         query: PastQuery,
     ) -> Result<(), Fatal> {
         let answer = match query {
+            // The wrapper only says that the client needs no SHA-256 for a version that is named by a hash tree. The
+            // engine's answer is the same.
             PastQuery::WithTrees(query) => return self.past_request(request, *query),
             PastQuery::Moment(at) => {
                 let clock = OwnClock { node: &self.name, now_ms: self.wall_now_ms() };
@@ -93,17 +99,20 @@ impl Engine {
     }
 
     fn tree_page(&self, query: &TreeQuery) -> Result<Result<TreePage, FileRefusal>, Fatal> {
+        // For an entry that is pruned or not applied yet, the rows would give a wrong tree.
         if let Err(refusal) = self.index.check_exact(query.index) {
             return Ok(Err(FileRefusal::Past(refusal)));
         }
         let entry = |found: StateAt| self.past_entry(found.id, found.version(), found.state);
         let top = self.index.entry_at(&query.path, query.index)?;
+        // Only the entry itself is asked for. It may be of any kind, and a missing one gives an empty page.
         if query.depth == Depth::Zero {
             let entries = top.map(|top| (query.path.clone(), entry(top))).into_iter().collect();
             return self
                 .with_directory_times(TreePage { entries, next: None }, query.index)
                 .map(Ok);
         }
+        // The root has no entry, but always exists.
         if top.is_none() && !query.path.is_root() {
             return Ok(Err(FileRefusal::NotFound(query.path.clone())));
         }
@@ -121,9 +130,11 @@ impl Engine {
         self.with_directory_times(TreePage { entries, next }, query.index).map(Ok)
     }
 
-    /// Gives the directories of a page their times.
+    /// Gives the directories of a page the modification times that they had at `index`. Changes of those times have
+    /// rows of their own, so the entries of the walk lack them.
     fn with_directory_times(&self, mut page: TreePage, index: Index) -> Result<TreePage, Fatal> {
-        for (_, entry) in page.entries.iter_mut().filter(|(_, it)| it.body == Body::Directory) {
+        for (_, entry) in page.entries.iter_mut().filter(|(_, entry)| entry.body == Body::Directory)
+        {
             entry.attributes.mtime = self.index.directory_time_at(entry.id, index)?;
         }
         Ok(page)
@@ -134,6 +145,7 @@ impl Engine {
         query: &ChangeQuery,
         scope: ChangeScope,
     ) -> Result<Result<NotedPage, FileRefusal>, Fatal> {
+        // The cluster records the exact past only once all members are upgraded.
         let Some(past) = self.index.past() else {
             return Ok(Err(FileRefusal::Past(PastRefusal::NeedsUpgrade)));
         };
@@ -147,6 +159,8 @@ impl Engine {
             from.iter().chain([&path]).for_each(|path| room.count_path(path));
             let mut entry = |state: FileState| {
                 room.count_state(&state);
+                // Clients know a version by the later of two entries: the one that made its content, or the one that
+                // gave it its name.
                 self.past_entry(file, state.made.max(state.named), state)
             };
             let before = before.map(&mut entry);
@@ -164,11 +178,13 @@ impl Engine {
     /// Whether the result of a change is the present state of its file, and else whether its bytes are here.
     fn state_of(&self, after: Option<&PastEntry>) -> Result<Availability, Fatal> {
         let Some(after) = after else { return Ok(Availability::Gone) };
+        // A change of attributes alone leaves the version's number as it is, so they are compared too.
         let is_current = self.index.record(after.id)?.map(FileState::from).is_some_and(|now| {
             (now.made.max(now.named), &now.attributes) == (after.version, &after.attributes)
         });
         Ok(match after.body {
             _ if is_current => Availability::Current,
+            // Empty files, directories and symlinks need no stored bytes.
             Body::File { size: 1.., content } if !self.has_bytes(content)? => Availability::Gone,
             _ => Availability::Kept,
         })

@@ -1,5 +1,8 @@
 //! The one table that says what each reason to wait means: its message, its next step, and how `flush` and the verdict
 //! treat it. `status`, `why`, `flush`, `wait` and the stall reports read only an [`Explanation`].
+//!
+//! A *flush* waits until the changes of this host are committed. The *verdict* is whether `status` calls the node
+//! healthy. A *halt* stops an activity of the whole node, such as proposing while it is paused.
 
 use std::borrow::Cow;
 
@@ -23,7 +26,7 @@ type Text = Cow<'static, str>;
 /// What a person can do about a step that repeats without progress.
 const REPORT_IT: &str = "save the file again or restart pickboxd, and report this as a bug";
 
-/// The wait has no limit. It raises no alarm, because a large file that is stalled does.
+/// The wait under `order=strict` has no limit. It raises no alarm, because a large file that is stalled does.
 const STRICT_ORDER: &str = "is waiting for a large file that was saved earlier (rule order=strict)";
 
 const BEING_EXAMINED: &str = "is waiting until a local entry has been examined";
@@ -31,7 +34,8 @@ const BEING_EXAMINED: &str = "is waiting until a local entry has been examined";
 /// Why something is pending, and what happens next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::engine) struct Explanation {
-    /// The reason as released versions know it.
+    /// The reason as the clients of released versions know it. Their set is fixed, so a new reason borrows the nearest
+    /// code.
     pub(in crate::engine) code: Reason,
     /// The reason in words that follow a path and a colon.
     text: Text,
@@ -42,7 +46,7 @@ pub(in crate::engine) struct Explanation {
     pub(in crate::engine) health: HealthRule,
 }
 
-/// Everything pending has one of the two.
+/// What ends a wait. Everything pending has one of the two, so that no report leaves a reader without an answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::engine) enum NextStep {
     /// The node takes or retries the next step within this many milliseconds.
@@ -54,8 +58,10 @@ pub(in crate::engine) enum NextStep {
 /// What a flush does about some work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::engine) enum FlushRule {
+    /// It waits until the work is done.
     Waits,
-    /// It does not wait, and its answer names the file as open for writing.
+    /// It does not wait, since the program may keep the file open for ever. Its answer names the file as open for
+    /// writing.
     NamesOpen,
     /// It does not wait. Either no change is missing from the log, or its answer names the cause: a hold or a path that
     /// is left out.
@@ -135,9 +141,11 @@ impl Explanation {
             .within(until_ms.saturating_sub(now_ms)),
             Wait::Weighing => {
                 let why = Self::new(Reason::Weighed, "deleted; awaits the mass-deletion check");
-                // A long series of deletions waits for as long as other work may take at most.
+                // Deletions wait on purpose while more follow, which can take as long as other work may before it is
+                // reported.
                 Self { health: HealthRule::Patient, ..why }.needs(Activity::Weigh, gates)
             }
+            // No person is needed any more, so a flush waits for the row. A large hold takes a while to carry out.
             Wait::Held(number) if facts.is_decided(number) => {
                 let why = Self::new(Reason::Weighed, "its hold is decided; awaits its turn");
                 Self { health: HealthRule::Patient, ..why }
@@ -163,6 +171,7 @@ impl Explanation {
                 Self::of_transfer(Reason::Offered(transfer.text.clone()), transfer)
                     .needs(Activity::Commit, gates)
             }
+            // If both activities are halted, the last `needs` gives the message: proposing comes first.
             Wait::Queued(blocker) => Self::of_queued(blocker, now_ms)
                 .needs(Activity::Commit, gates)
                 .needs(Activity::Propose, gates),
@@ -217,7 +226,8 @@ impl Explanation {
         Self { text: text.into(), ..local }
     }
 
-    /// Whether only a person's decision or repair ends the wait.
+    /// Whether only a person's decision or repair ends the wait. Work that a flush waits for, or names as open, does
+    /// not count even if it suggests an action.
     pub(in crate::engine) fn awaits_decision(&self) -> bool {
         self.flush == FlushRule::Passes && matches!(self.next, NextStep::Action(_))
     }
@@ -253,6 +263,8 @@ impl Explanation {
             .reported()
     }
 
+    /// Explains a row that the watcher has to read again. A file that keeps changing and a database in use are sent as
+    /// copies at intervals, so their long waits are no problem.
     fn of_look(obstacle: Option<Obstacle>, at_ms: u64, now_ms: u64) -> Self {
         let code = Reason::LookedAtAgain;
         let in_ms = at_ms.saturating_sub(now_ms);
@@ -303,6 +315,7 @@ impl Explanation {
             Blocker::Corrupt => {
                 queued("appears to be corrupt on this disk, and is waiting for an intact copy")
             }
+            // This takes as long as the transfer, whose own row is reported if it stalls.
             Blocker::NewName(_) => Self {
                 health: HealthRule::Patient,
                 ..queued("was renamed, and is waiting until the file is sent under its new name")
@@ -358,6 +371,7 @@ impl Explanation {
                 Self::new(Reason::LookedAtAgain, "its previous version is being checked")
             }
             Quarantined::ForName { is_unread } => {
+                // An unread file may have an edit that the log lacks.
                 let flush = if is_unread { FlushRule::Waits } else { FlushRule::Passes };
                 let text = "is moved aside until its new name is free";
                 Self { flush, ..Self::new(Reason::Placing, text) }.needs(Activity::Place, gates)
@@ -384,6 +398,8 @@ impl Explanation {
                 "a connection to this SQLite database still has its previous version".into(),
             )
             .action("make the program close the database and open it again"),
+            // The program believes that these rows are stored, while they are outside the folder. That is reported at
+            // once.
             Quarantined::Commits => {
                 let text = "a program commits to the previous version of this SQLite database, in WORK-DIR/quarantine, \
                      and no other host has these rows";
@@ -393,6 +409,7 @@ impl Explanation {
                     ..Self::new(Reason::FormerOpen, text).action(action).open()
                 }
             }
+            // No writer is known, and waiting out the time would delay each flush after such a file is replaced.
             Quarantined::PossibleWriter { until_ms } => {
                 let text = "was replaced; the old file is watched for a while, in case another \
                      user's program still writes to it";
@@ -401,6 +418,7 @@ impl Explanation {
                     .reported()
             }
             Quarantined::Failed(errno) => failed(errno, "cannot be read or moved"),
+            // It has no edit, so the log lacks nothing.
             Quarantined::NotKept(errno) => {
                 Self { flush: FlushRule::Passes, ..failed(errno, "cannot be moved to the history") }
             }
@@ -478,6 +496,7 @@ impl Explanation {
         explanation.needs(Activity::Place, facts.halts())
     }
 
+    /// Explains a file of the log that waits for a local row, from the reason of that row.
     fn of_row_in_the_way(wait: Option<Wait>) -> Self {
         let text = match wait {
             None | Some(Wait::Quarantined(_)) => "is waiting for a move or removal in the folder",
@@ -487,7 +506,9 @@ impl Explanation {
         Self::new(Reason::EditFirst, text)
     }
 
-    /// A long wait has its own alarm.
+    /// Explains a new version of an SQLite database that cannot be placed yet. A long wait has its own alarm, so only
+    /// one that should last a moment is reported here if it takes long. While the node itself is writing, no person has
+    /// to act.
     fn of_database(why: &DatabaseWait, user: Option<&str>) -> Self {
         let user = user.map(|user| format!("; {user} is using it")).unwrap_or_default();
         let text = format!("was changed on another host, but the SQLite database here {why}{user}");
@@ -506,6 +527,7 @@ impl Explanation {
             .within(unknown.retry_ms())
     }
 
+    /// Explains a transfer. One that moves may take any time, and only one that does not is reported.
     fn of_transfer(code: Reason, transfer: TransferState) -> Self {
         let health = if transfer.is_moving { HealthRule::Patient } else { HealthRule::Prompt };
         Self { health, ..Self::new(code, transfer.text) }
@@ -526,31 +548,34 @@ impl Explanation {
         Self { next: NextStep::Action(action.into()), ..self }
     }
 
-    /// The cause has its own place in the reports.
+    /// Marks work whose cause has its own place in the reports, such as a hold. So a flush does not wait for it, and
+    /// the verdict does not report it a second time.
     fn reported(self) -> Self {
         Self { flush: FlushRule::Passes, health: HealthRule::Patient, ..self }
     }
 
-    /// Only the program that has the file open can end the wait.
+    /// Marks work that only the program with the open file can end.
     fn open(self) -> Self {
         Self { flush: FlushRule::NamesOpen, health: HealthRule::Patient, ..self }
     }
 
+    /// Marks a step that was repeated without progress. That is a bug, and raises an alarm at once.
     fn repeats(self, until_ms: u64, now_ms: u64) -> Self {
         let seconds = until_ms.saturating_sub(now_ms).div_ceil(1_000);
         let text = format!("{}; the next attempt is in {seconds} s", self.text).into();
         Self { text, health: HealthRule::Alarm, ..self }.action(REPORT_IT)
     }
 
-    /// The next step belongs to an activity. If a halt stops that, the halt is the reason.
+    /// Notes that the next step belongs to an activity. If a halt stops that, the halt becomes the reason.
     fn needs(self, activity: Activity, gates: Gates) -> Self {
         let Err(halt) = gates.check(activity) else { return self };
         if self.awaits_decision() {
             // It would wait for a person without the halt too.
             return self;
         }
-        let next =
-            halt.action().map_or(NextStep::Within(TICK_MS), |it| NextStep::Action(it.into()));
+        let next = halt
+            .action()
+            .map_or(NextStep::Within(TICK_MS), |action| NextStep::Action(action.into()));
         Self {
             text: format!("is waiting because {}", halt.cause()).into(),
             is_halted: true,

@@ -1,8 +1,7 @@
 //! The one owner of the work that is pending for rows of this disk.
 //!
 //! Each row with pending work has one record ([`work::Work`]). Only the named transitions here change it, and
-//! [`Pending::reason`] derives the one reason why the row waits. [`explanation`] words that reason, and the reason of a
-//! file that waits to be placed, for all reports.
+//! [`Pending::reason`] derives the one reason why the row waits.
 //!
 //! ```text
 //!            check_deletion            pass_deletions             send            land
@@ -17,6 +16,48 @@
 //!
 //! In any stage a row can also wait for a look of the watcher, be missing from its place, be on offer to other nodes,
 //! or be in quarantine.
+//!
+//! The *outbox* is the queue of rows with a change to send. A *draft* is an attempt to build the next proposal from it.
+//! A proposal is *in flight* until it *lands*: its outcome is known, or never will be.
+//!
+//! # The reasons of a row
+//!
+//! A row with pending work has exactly one reason ([`Wait`]), and so has a file of the log that is not in the folder
+//! yet (`WaitReason`).
+//!
+//! | reason of a row | meaning | decided in |
+//! |---|---|---|
+//! | `Look` | the watcher has to read it again; it may be open, unreadable or changing, or need the name of an account | `outbound/read_again.rs` |
+//! | `Missing` | it left its place and may turn up elsewhere | `deletions/vanish.rs` |
+//! | `Weighing`, `Held` | its deletion awaits the mass-deletion check; its deletion or overwrite awaits a person | `deletions/weigh.rs`, `deletions/overwrites.rs` |
+//! | `Offered` | it is over 32 KiB and not on a majority yet | `outbound/offers.rs` |
+//! | `Queued` | it is in the outbox; a [`Blocker`] says why the last draft could not take it | `outbound/outbox.rs` |
+//! | `InFlight` | it is proposed and not committed | `outbound/outbox.rs` |
+//! | `Refused`, `AwaitsOperator` | the log cannot take it; it was there before the node joined | `inbound/outcomes.rs`, `lifecycle/existing_files.rs` |
+//! | `Quarantined` | it is outside the folder: a former version that may still be written to, or a file whose name is taken | `inbound/quarantine.rs` |
+//!
+//! Before that, the watcher keeps a file back while a program has it open or its name is that of a temporary file
+//! (`watch/src/dirty.rs`).
+//!
+//! # Explanations
+//!
+//! [`explanation`] turns a reason into an `Explanation`: a message, either the time of the next step or an action for a
+//! person, and how `flush` and the verdict of `status` treat it. If a halt stops the next step, the halt is the reason
+//! (`gates.rs`). `status`, `why`, `flush`, `wait` and the stall reports read only that (`clients/explain.rs`), so they
+//! cannot disagree, and a new reason needs no change in any of them.
+//!
+//! # Repeats
+//!
+//! A step that repeats 16 times without progress rests for 10 s at a time and raises an alarm ([`repeats`]).
+//!
+//! # Files
+//!
+//! - `work.rs`: the record of one row, and which of its reasons comes first.
+//! - `table.rs`: all records, with their indexes.
+//! - `reason.rs`: the reasons.
+//! - `explanation.rs`: what each reason means for people, `flush` and the verdict.
+//! - `prerequisites.rs`: the deletions that the change of a directory waits for.
+//! - `repeats.rs`: slows down a step that has no effect.
 
 pub(super) mod explanation;
 pub(super) mod prerequisites;
@@ -51,6 +92,7 @@ pub(super) enum Headway {
 #[derive(Debug, Default)]
 pub(super) struct Pending {
     table: WorkTable,
+    /// The rows of the offers of large files, by the ticket under which the content worker reports on each.
     tickets: BTreeMap<Ticket, LocalId>,
     /// The place in the outbox of the next row.
     next_turn: u64,
@@ -77,7 +119,8 @@ impl Pending {
         timed.into_iter().any(|group| self.table.count(group) > 0)
     }
 
-    /// Whether a later draft may take a row of the outbox even if no event arrives.
+    /// Whether a later draft may take a row of the outbox even if no event arrives. A *parked* row waits for a transfer
+    /// or a person, so a timer would wake the engine in vain.
     pub(super) fn wants_draft(&self) -> bool {
         self.table.queue_len() > self.table.count(Group::Parked)
     }
@@ -85,17 +128,17 @@ impl Pending {
 
 // The rows whose work has changed, for the lag of services.
 impl Pending {
-    /// Begins or ends the list. It begins with all rows that have work.
+    /// Begins or ends the list of rows whose work has changed. It begins with all rows that have work.
     pub(super) fn list_changes(&mut self, is_wanted: bool) {
         self.table.list_changes(is_wanted);
     }
 
-    /// Empties the list.
+    /// Takes the rows whose work has changed since the last call.
     pub(super) fn take_changed(&mut self) -> BTreeSet<LocalId> {
         self.table.take_changed()
     }
 
-    /// Puts a row back on the list.
+    /// Puts a row back on the list of those whose work has changed.
     pub(super) fn list_again(&mut self, id: LocalId) {
         self.table.note_changed(id);
     }
@@ -168,8 +211,9 @@ impl Pending {
         });
     }
 
-    fn leave(&mut self, id: LocalId, is_it: impl FnOnce(Stage) -> bool) {
-        if is_it(self.stage(id)) {
+    /// Makes a row idle if it is in one of the stages that are meant.
+    fn leave(&mut self, id: LocalId, is_meant: impl FnOnce(Stage) -> bool) {
+        if is_meant(self.stage(id)) {
             self.enter(id, Stage::Idle);
         }
     }
@@ -218,7 +262,8 @@ impl Pending {
 
 // The outbox and the proposal in flight.
 impl Pending {
-    /// Puts a row at the end of the outbox. A row that is in the outbox keeps its place.
+    /// Puts a row at the end of the outbox. A row that is in the outbox keeps its place. A row in flight stays so, and
+    /// is compared again when it lands.
     pub(super) fn queue(&mut self, id: LocalId) {
         if !self.is_ahead(id) {
             let turn = self.new_slot();
@@ -258,8 +303,9 @@ impl Pending {
         }
     }
 
-    /// A row that is ahead has changed again, and goes to the end of the outbox. One in flight is queued only when it has
-    /// landed, but before the changes that come meanwhile.
+    /// Moves a queued row to the end of the outbox, because its file has changed again and changes leave in order. A
+    /// row in flight is queued only when it has landed, so its place is reserved now, before the changes that come
+    /// meanwhile.
     pub(super) fn changed_again(&mut self, id: LocalId) {
         let slot = self.new_slot();
         if self.is_in_flight(id) {
@@ -269,7 +315,7 @@ impl Pending {
         }
     }
 
-    /// The rows have landed and were compared again.
+    /// Gives their reserved places to the rows that changed in flight, once they have landed and were compared again.
     pub(super) fn take_reserved_places(&mut self) {
         for (id, slot) in std::mem::take(&mut self.reserved) {
             self.return_to_place(id, Some(slot));
@@ -304,7 +350,8 @@ impl Pending {
         }
     }
 
-    /// A change of a row was committed, and the row was compared again.
+    /// A change of a row was committed, and the row was compared again. Without headway it counts as a repeat, so that
+    /// an endless loop of commits is slowed down.
     pub(super) fn committed(&mut self, id: LocalId, headway: Headway) {
         let now_ms = self.table.now_us() / 1_000;
         self.table.update_existing(id, |work| match headway {
@@ -367,7 +414,8 @@ impl Pending {
 
 // Deletions.
 impl Pending {
-    /// A deletion awaits the mass-deletion check, unless it has passed that before.
+    /// Lets a deletion await the mass-deletion check. One that has passed it before, as when its proposal failed, goes
+    /// straight to the outbox.
     pub(super) fn check_deletion(&mut self, id: LocalId) {
         if self.table.get(id).is_some_and(|work| work.clearance.is_some()) {
             return self.queue(id);
@@ -382,7 +430,7 @@ impl Pending {
         }
     }
 
-    /// A person approved a held deletion.
+    /// Queues a deletion that no later hold takes back: a person approved it, or it is exempt from the check.
     pub(super) fn approve_deletion(&mut self, id: LocalId) {
         self.clear_deletion(id, Clearance::Approved);
     }
@@ -392,10 +440,13 @@ impl Pending {
         self.queue(id);
     }
 
-    /// Takes back the verdict on all deletions that passed the check, and returns those that are not in flight.
+    /// Takes back the verdict on all deletions that passed the check, because a hold begins and they may be the start
+    /// of the same accident. Returns those that are still in the outbox. One in flight cannot be stopped, but is
+    /// checked again if its proposal fails.
     pub(super) fn recall_passed(&mut self) -> Vec<LocalId> {
-        let passed =
-            self.with(Group::Cleared, |work| work.clearance.filter(|it| *it == Clearance::Passed));
+        let passed = self.with(Group::Cleared, |work| {
+            work.clearance.filter(|clearance| *clearance == Clearance::Passed)
+        });
         let mut passed: Vec<_> = passed.map(|(id, _)| id).collect();
         for id in &passed {
             self.table.update(*id, |work| work.clearance = None);
@@ -478,13 +529,15 @@ impl Pending {
     pub(super) fn removals(&self, limit: usize) -> Option<BTreeSet<LocalId>> {
         let groups = [Group::Weighing, Group::Held, Group::Cleared, Group::Missing];
         let count: usize = groups.into_iter().map(|group| self.table.count(group)).sum();
-        (count <= limit).then(|| groups.into_iter().flat_map(|it| self.table.members(it)).collect())
+        (count <= limit)
+            .then(|| groups.into_iter().flat_map(|group| self.table.members(group)).collect())
     }
 }
 
 // Directories that wait for deletions below them.
 impl Pending {
-    /// A directory was moved or made readable to more users since it was first seen.
+    /// Notes that a new directory was moved or made readable to more users since it was first seen. It has no base that
+    /// would show this, and must wait for the deletions below it so that no host shows the deleted files.
     pub(super) fn expose(&mut self, id: LocalId) {
         self.table.update(id, |work| work.is_exposed = true);
     }
@@ -570,6 +623,7 @@ impl Pending {
         missing.filter(|(_, until_ms)| *until_ms <= at_ms).map(|(id, _)| id).collect()
     }
 
+    /// The rows of a group, each with one part of its record.
     fn with<T>(
         &self,
         group: Group,
@@ -637,7 +691,7 @@ impl Pending {
 
 // Quarantine.
 impl Pending {
-    /// A row is in quarantine. One that is there already keeps its time.
+    /// Notes that a row is in quarantine. One that is there already keeps its time and its reason.
     pub(super) fn quarantine(&mut self, id: LocalId) {
         let now_ms = self.table.now_us() / 1_000;
         self.table.update(id, |work| {
@@ -645,7 +699,7 @@ impl Pending {
         });
     }
 
-    /// The sweep has to leave a row in quarantine for now.
+    /// Notes why the sweep, which empties the quarantine, has to leave a row there for now.
     pub(super) fn keep_quarantined(&mut self, id: LocalId, why: Quarantined) {
         self.quarantine(id);
         self.table.update(id, |work| work.quarantine.iter_mut().for_each(|kept| kept.1 = why));

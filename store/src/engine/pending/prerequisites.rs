@@ -1,4 +1,8 @@
 //! The deletions that have to be committed before a directory is moved or made readable.
+//!
+//! After `rm private/*; chmod 755 private`, no other host may show the deleted files with the new permissions. But
+//! deletions reach the log later than other changes, so the directory waits for them. `deletions/emptied.rs` does the
+//! search, a step in each *draft* (an attempt to build the next proposal).
 
 use pickbox_types::name::Name;
 
@@ -8,7 +12,8 @@ use crate::placed::LocalId;
 /// wait.
 #[derive(Debug)]
 pub(in crate::engine) enum Prerequisites {
-    /// The watcher had reported all deletions below the directory when it was moved. They are not collected yet.
+    /// The watcher had reported all deletions below the directory when it was moved. So they can be collected from the
+    /// pending work, without a search of the directory. That has not happened yet.
     Reported,
     /// They are being collected, or waited for.
     Search(DeletionSearch),
@@ -21,6 +26,7 @@ pub(in crate::engine) struct DeletionSearch {
     pub(in crate::engine) directories: Vec<(LocalId, Option<Name>)>,
     /// Rows that were found deleted and may not be committed yet.
     pub(in crate::engine) rows: Vec<LocalId>,
-    /// When the search last went on, in milliseconds of this run.
+    /// When the search last went on, in milliseconds of this run. The wait for deletions that the watcher has not
+    /// reported is limited from then on.
     pub(in crate::engine) searched_ms: u64,
 }

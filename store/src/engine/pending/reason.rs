@@ -1,4 +1,7 @@
 //! Why a row of this disk waits. A new variant does not compile until [`super::explanation`] has its message.
+//!
+//! The *outbox* is the queue of rows with a change to send, and a *draft* is an attempt to build the next proposal from
+//! it. A *hold* is changes that await a person's approval.
 
 use pickbox_types::record::FileId;
 use rustix::io::Errno;
@@ -19,7 +22,7 @@ pub(in crate::engine) enum Wait {
     Held(u32),
     /// Its large content is on its way to a majority.
     Offered,
-    /// It is in the outbox, and waits for its turn or for this.
+    /// It is in the outbox, and waits for its turn, or for what kept the last draft from taking it.
     Queued(Option<Blocker>),
     /// It is proposed and not committed.
     InFlight,
@@ -34,30 +37,37 @@ pub(in crate::engine) enum Wait {
 /// Why a draft cannot take a row of the outbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::engine) enum Blocker {
-    /// Its path has used up this budget.
+    /// Its path changes constantly and has used up this budget of versions.
     RateLimit(Rate),
     /// No majority holds its content yet.
     Content,
-    /// Its file has unexpected bytes: it is being checked, or its sound content is being fetched.
+    /// Its file has unexpected bytes: it is being checked, or its sound content is being fetched. Sending the bytes
+    /// would spread the damage.
     Corrupt,
-    /// It is the old name of a large file whose content is being sent for this new name.
+    /// It is the old name of a large file whose content is being sent for this new name. If the deletion went first,
+    /// the other hosts would have the file under neither name meanwhile.
     NewName(LocalId),
-    /// A large file goes first: one that was saved before, or one that it leads to. It is this row or below
-    /// it. Without a row, the wait ends by time.
+    /// A large file goes first, so that no host shows a change without a file that it may refer to: one that was saved
+    /// before, or one that it leads to. The large file is the given row or below it. Without a row, the wait ends by
+    /// time.
     LargeFile(Option<LocalId>),
     /// The rule `order=strict` applies to it, and this earlier change is not committed yet. Without one, it waits for a walk.
     StrictOrder(Option<LocalId>),
-    /// In a directory of this writer: a database waits for files, or a deletion for databases.
+    /// It is in the directory of a service that this host writes, where no SQLite database may name a missing file on
+    /// another host. So a database waits for new files, and a deletion for the databases.
     Commits,
-    /// It is in the directory of a service whose cuts are being turned on again.
+    /// It is in the directory of a service whose cuts are being turned on again. It leaves with the next cut.
     Cuts,
-    /// It is a deletion of something that this symlink in the log still leads to.
+    /// It is a deletion of something that this symlink in the log still leads to. The link's change goes first, or it
+    /// would dangle on the other hosts.
     Link(LocalId),
-    /// It is a directory that was moved or made readable after files below it were deleted.
+    /// It is a directory that was moved or made readable after files below it were deleted. Those go first, or other
+    /// hosts would show the deleted files in the new place or to more users.
     Deletions,
-    /// It depends on a deletion that is held.
+    /// It is held, or depends on a deletion or overwrite that is.
     HeldDeletion,
-    /// Ignore rules that are not committed yet would ignore it.
+    /// Ignore rules that are not committed yet would ignore it. Sending it first would publish what a user has just
+    /// excluded.
     Rules,
     /// The log does not have its directory yet.
     Directory,
@@ -67,13 +77,14 @@ pub(in crate::engine) enum Blocker {
     Merge(FileId),
     /// Its own file has to be examined, weighed or brought back from quarantine.
     Unsettled,
-    /// It replaces a version, and the room in the histories is being measured.
+    /// It replaces a version, and the other nodes are being asked whether their histories have room for the old one.
     HistoryRoom,
-    /// The same change was committed many times without effect. It is tried again at this time.
+    /// A change of it was committed many times without effect. It is tried again at this time.
     Repeats { until_ms: u64 },
 }
 
-/// What holds up the row that another one needs.
+/// What holds up the row that another one needs. A wait behind `order=strict` has no limit, so it must not be reported
+/// as a stall.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::engine) enum Delay {
     LargeFile,
@@ -81,7 +92,8 @@ pub(in crate::engine) enum Delay {
     Other,
 }
 
-/// Why a row stays in quarantine.
+/// Why a row stays in quarantine: outside the folder, as a former version that may still be written to, or as a file
+/// whose name is taken. The *sweep* visits these rows and moves them on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::engine) enum Quarantined {
     /// The sweep has not come to it yet, or needs another step.
@@ -94,7 +106,8 @@ pub(in crate::engine) enum Quarantined {
     Mounted,
     /// It is a former version of a database, to which a connection has committed nothing.
     Reader,
-    /// The same with commits, which reach no other host while it is open.
+    /// It is a former version of a database, to which a connection has committed. Those commits reach no other host
+    /// while it is open.
     Commits,
     /// It is a former version, and the daemon may not check whether a program has it open.
     PossibleWriter { until_ms: u64 },
@@ -114,7 +127,8 @@ impl Quarantined {
 }
 
 impl Blocker {
-    /// Whether only an event ends the wait: a report of the content worker, or a person's decision.
+    /// Whether only an event ends the wait: a report of the content worker, or a person's decision. No timer has to
+    /// start another draft for such a row.
     pub(super) fn ends_by_event(self) -> bool {
         matches!(self, Self::Content | Self::HeldDeletion)
     }
@@ -122,6 +136,7 @@ impl Blocker {
     /// The blocker of a row that needs `row`, which has this one.
     pub(in crate::engine) fn behind(self, row: LocalId) -> Self {
         match self {
+            // The cause is passed along a chain of rows, so that each report names what really has to happen.
             Self::HeldDeletion | Self::Needs(..) => self,
             Self::StrictOrder(_) => Self::Needs(row, Delay::StrictOrder),
             Self::Content | Self::LargeFile(_) => Self::Needs(row, Delay::LargeFile),

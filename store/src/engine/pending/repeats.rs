@@ -1,4 +1,7 @@
 //! Notices a step that is taken again and again without effect, and slows it down.
+//!
+//! Such a loop is a bug, for example a change that is committed and still differs from the log. Unchecked, it would
+//! fill the log or keep the disk busy. The step is not given up, since its cause may go away.
 
 /// Repetitions in a row that count as no progress. Correct work repeats a step two or three times at most.
 pub(in crate::engine) const REPEATS_MAX: u32 = 16;

@@ -1,4 +1,7 @@
-//! The records of all rows, with indexes that follow every change of a record.
+//! The pending work of all rows, with indexes that follow every change of a record.
+//!
+//! A mass deletion can leave very many records, for days if it is held. With the indexes, each pass counts and lists
+//! one kind of work without visiting the others.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,8 +15,11 @@ use crate::placed::LocalId;
 /// The capacity that the table keeps when it is empty. A mass deletion needs much more for a moment.
 const KEPT_CAPACITY: usize = 16 * 1024;
 
-/// The groups in which [`WorkTable::ids`] lists rows before the outbox, and those after it.
+/// The groups in which [`WorkTable::ids`] lists rows before the outbox. Reports show only the first rows, so those that
+/// tell a reader most come first.
 const BEFORE_QUEUE: [Group; 3] = [Group::AwaitsOperator, Group::Offered, Group::Blocked];
+/// The groups that are listed after the outbox. `Held` must be the last, so that a row with any other work is also
+/// listed when holds are left out.
 const AFTER_QUEUE: [Group; 7] = [
     Group::InFlight,
     Group::Look,
@@ -29,11 +35,12 @@ const AFTER_QUEUE: [Group; 7] = [
 pub(super) struct WorkTable {
     records: HashMap<LocalId, Work>,
     indexes: Indexes,
-    /// Rows whose work ended in this pass.
+    /// Rows whose work ended in this pass. Their records stay until its end, so that work which starts again at once
+    /// keeps its age and its count of repeats.
     idle: Vec<LocalId>,
-    /// Rows whose record has changed, if they are listed.
+    /// Rows whose record has changed, from which the lag of services is updated. `None` while nobody reads them.
     changed: Option<BTreeSet<LocalId>>,
-    /// Rows that have entered or left a hold, or have changed in one.
+    /// Rows that have entered or left a hold, or have changed in one. The summaries of the holds are updated from them.
     held_changes: BTreeSet<LocalId>,
     now_us: u64,
 }
@@ -46,6 +53,7 @@ struct Indexes {
     /// The outbox, by place.
     queue: BTreeMap<u64, LocalId>,
     holds: BTreeMap<u32, BTreeSet<LocalId>>,
+    /// The number of rows whose work goes on without a person's decision.
     active: usize,
 }
 
@@ -84,10 +92,15 @@ impl Indexes {
             }
         }
         if before.place != after.place {
-            before.place.map(|place| self.queue.remove(&place));
-            self.queue.extend(after.place.map(|place| (place, id)));
+            if let Some(place) = before.place {
+                self.queue.remove(&place);
+            }
+            if let Some(place) = after.place {
+                self.queue.insert(place, id);
+            }
         }
         if before.hold != after.hold {
+            // A hold ends with its last row.
             if let Some(number) = before.hold
                 && let Some(rows) = self.holds.get_mut(&number)
                 && rows.remove(&id)
@@ -106,7 +119,7 @@ impl Indexes {
         self.groups
             .iter()
             .zip(Group::ALL)
-            .find_map(|(members, it)| (it == group).then_some(members))
+            .find_map(|(members, listed)| (listed == group).then_some(members))
     }
 }
 
@@ -139,6 +152,7 @@ impl WorkTable {
         let before = IndexEntries::of(work);
         let was_excused = work.waits_for_others();
         let result = change(work);
+        // The time spent waiting for a person or a program is no stall, so the age of the work starts anew.
         if was_excused {
             work.since_ms = self.now_us / 1_000;
         }
@@ -147,6 +161,7 @@ impl WorkTable {
         if before.hold.is_some() || after.hold.is_some() {
             self.held_changes.insert(id);
         }
+        // Several changes of one row usually follow each other. Other duplicates do no harm.
         if work.reason().is_none() && self.idle.last() != Some(&id) {
             self.idle.push(id);
         }
@@ -154,6 +169,8 @@ impl WorkTable {
         Some(result)
     }
 
+    /// Begins or ends the list of changed rows. It begins with all rows that have work, and keeps those that were on
+    /// it, whose work may have ended.
     pub(super) fn list_changes(&mut self, is_wanted: bool) {
         let listed = self.take_changed();
         self.changed = is_wanted.then(|| self.ids().chain(listed).collect());
@@ -177,7 +194,7 @@ impl WorkTable {
         !self.held_changes.is_empty()
     }
 
-    /// Drops the records without work.
+    /// Drops the records whose work ended in this pass, unless they have got new work since.
     pub(super) fn drop_idle(&mut self) {
         for id in std::mem::take(&mut self.idle) {
             if let Entry::Occupied(record) = self.records.entry(id)

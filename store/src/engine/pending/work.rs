@@ -1,4 +1,8 @@
-//! The record of one row, and what follows from it.
+//! The record of all work that is pending for one row, and the one reason for waiting that follows from it.
+//!
+//! The *outbox* is the queue of rows with a change to send, and a *draft* is an attempt to build the next proposal from
+//! it. An *offer* sends a large file to a majority before its change is proposed. A *stall* is work that has made no
+//! progress for long, and is reported as a problem.
 
 use std::collections::BTreeSet;
 
@@ -36,13 +40,14 @@ pub(super) enum Stage {
 pub(super) enum Clearance {
     /// It passed the mass-deletion check. If later deletions are held, it is held with them.
     Passed,
-    /// A person approved it.
+    /// A person approved it, or it is exempt from the check. No later hold takes it back.
     Approved,
 }
 
 /// A row's place in the outbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::engine) struct OutboxSlot {
+    /// Rows leave in the order of these numbers.
     pub(super) place: u64,
     /// When it entered the outbox, in microseconds of this run.
     pub(super) since_us: u64,
@@ -89,7 +94,7 @@ pub(in crate::engine) struct Holders {
 #[derive(Debug, Default)]
 pub(super) struct Work {
     pub(super) stage: Stage,
-    /// Why its deletion may be proposed. That holds across a failed proposal.
+    /// Why its deletion may be proposed. That holds across a failed proposal, so the deletion is not checked twice.
     pub(super) clearance: Option<Clearance>,
     pub(super) look: Option<Look>,
     /// The file left its place, and counts as deleted at this time.
@@ -97,7 +102,8 @@ pub(super) struct Work {
     pub(super) offer: Option<Box<RowOffer>>,
     /// Since when it is in quarantine, and why.
     pub(super) quarantine: Option<(u64, Quarantined)>,
-    /// Whether it is a directory that was moved or made readable since it was first seen.
+    /// Whether it is a new directory that was moved or made readable since it was first seen. It then waits for the
+    /// deletions below it, which are in `prerequisites`.
     pub(super) is_exposed: bool,
     pub(super) prerequisites: Option<Box<Prerequisites>>,
     /// When the work began or last made progress, in milliseconds of this run.
@@ -123,7 +129,9 @@ pub(super) enum Group {
     Held,
     /// Blocked until an event arrives, so that time alone changes nothing.
     Parked,
+    /// Its deletion has passed the check or was approved.
     Cleared,
+    /// A majority holds its offered content.
     HasMajority,
 }
 
@@ -154,15 +162,20 @@ impl Work {
     pub(super) fn reason(&self) -> Option<Wait> {
         let is_on_its_way = self.offer.as_ref().is_some_and(|offer| offer.holders.is_none());
         Some(match (self.stage, self.missing_until_ms, self.look) {
+            // Nothing else happens to the row until the log, the check or a person has decided.
             (Stage::InFlight, ..) => Wait::InFlight,
             (Stage::Held(number), ..) => Wait::Held(number),
             (Stage::Weighing, ..) => Wait::Weighing,
             (Stage::AwaitsOperator, ..) => Wait::AwaitsOperator,
+            // A file that has left its place cannot be sent, whatever is queued or offered.
             (_, Some(until_ms), _) => Wait::Missing { until_ms },
+            // A queued change cannot be proposed before a majority has its content.
             _ if is_on_its_way => Wait::Offered,
             (Stage::Queued(turn), ..) => Wait::Queued(turn.blocker),
             (_, _, Some(look)) => Wait::Look { at_ms: look.at_ms },
+            // A majority has the content, but the row is not in the outbox.
             _ if self.offer.is_some() => Wait::Offered,
+            // A look or an offer is a new attempt, so a refusal counts only without them.
             (Stage::Refused, ..) => Wait::Refused,
             (Stage::Idle, ..) => Wait::Quarantined(self.quarantine?.1),
         })
@@ -173,7 +186,8 @@ impl Work {
         !matches!(self.reason(), None | Some(Wait::Held(_) | Wait::AwaitsOperator | Wait::Refused))
     }
 
-    /// Whether it waits for a person or another program. That time does not count towards a stall.
+    /// Whether it waits for a person or another program. That time does not count towards a stall. Neither does the
+    /// unlimited wait under `order=strict`: if the large file ahead is stalled, that is reported itself.
     pub(super) fn waits_for_others(&self) -> bool {
         matches!(
             self.reason(),

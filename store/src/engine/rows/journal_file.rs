@@ -1,4 +1,7 @@
-//! The files of the placed journal: `journal.N`. Each checkpoint begins a new one.
+//! The files of the journal of rows: `journal.N`. Each checkpoint begins a new one.
+//!
+//! The index is durable only at checkpoints. So each change of a row is also appended here as a *note*, and the next
+//! run replays the notes after a kill. The journal is never synced: after an outage, the node scans its folder instead.
 
 use std::io::ErrorKind;
 
@@ -19,7 +22,7 @@ pub(in crate::engine) struct JournalFile {
     file: File,
     /// Bytes written.
     len: u64,
-    /// It has blocks up to here.
+    /// Blocks were requested up to this offset.
     reserved: u64,
     number: u64,
     /// When the last former journal was written.
@@ -52,15 +55,18 @@ impl JournalFile {
         for number in &numbers {
             let Some(name) = name_of(*number) else { continue };
             let file = state.open_read(&name)?;
-            // Without its rows, the versions that the last run placed would be taken for edits.
+            // A journal that cannot be read stops the start. Without its rows, the versions that the last run placed
+            // would be taken for edits.
             let failed = |errno| FolderError::from_errno(state.path().join(&name), errno);
             let stat = file.stat().map_err(failed)?;
             former_written = Some(stat.mtime);
             let bytes =
                 file.read_up_to(usize::try_from(stat.size.min(JOURNAL_BYTES_MAX)).unwrap_or(0));
-            contents
-                .push(bytes.map_err(|it| failed(Errno::from_io_error(&it).unwrap_or(Errno::IO)))?);
+            contents.push(
+                bytes.map_err(|error| failed(Errno::from_io_error(&error).unwrap_or(Errno::IO)))?,
+            );
         }
+        // An old journal may end in half a note, so it is never continued.
         let number = numbers.last().map_or(1, |last| last + 1);
         Ok((Self { former_written, ..Self::create(state, number)? }, contents))
     }
@@ -132,6 +138,7 @@ impl JournalFile {
     /// Takes space for later notes, so that another program cannot. Without it, a full disk only stops the node sooner.
     pub(in crate::engine) fn keep_reserve(&mut self) {
         if self.reserved < self.len + RESERVE_BYTES {
+            // The extra eighth saves a system call for each note.
             self.reserved = self.len + RESERVE_BYTES + RESERVE_BYTES / 8;
             let _ = self.file.reserve_ahead(self.len, self.reserved - self.len);
         }

@@ -1,7 +1,13 @@
 //! The rows of this disk. Every change goes to the index and to the journal, from which the next run recovers the rows
 //! after a kill.
 //!
+//! The index is durable only at checkpoints. Without the journal, a kill would lose the rows of the files placed since,
+//! and the next run would take those files for a user's edits. A *note* is one record of the journal.
+//!
 //! The rows share a transaction with the agreed tree, so the [`IndexDb`] is an argument here.
+//!
+//! - `journal_file.rs`: the files of the journal.
+//! - `relations.rs`: the reads that relate a row to the agreed tree.
 
 pub(super) mod journal_file;
 mod relations;
@@ -27,6 +33,7 @@ pub(super) struct Rows {
     notes: Vec<u8>,
     next_id: LocalId,
     change_count: u64,
+    /// Whether owners are replicated. If not, readers do not see them, so that a `chown` is no change.
     rule: OwnerRule,
 }
 
@@ -37,7 +44,7 @@ pub(super) struct RowChange {
     pub(super) former: Option<Placed>,
     /// Whether its former name still led to the row.
     pub(super) had_name: bool,
-    /// Another row, whose name this one took.
+    /// Another row, whose name this one took. That row stays without a name, since its file may turn up elsewhere.
     pub(super) deprived: Option<LocalId>,
 }
 
@@ -81,7 +88,7 @@ impl Rows {
         self.change_count
     }
 
-    /// Writes or removes a row.
+    /// Writes or removes a row. Its note waits in memory until [`Self::write_notes`].
     pub(super) fn put(
         &mut self,
         index: &IndexDb,
@@ -97,12 +104,14 @@ impl Rows {
         Ok(RowChange { former, had_name, deprived })
     }
 
-    /// Notes the row that a file is about to get. The note must be written before the folder changes.
+    /// Notes the row that a file is about to get. The note must be written before the folder changes: after a kill in
+    /// between, only the note tells the engine's own write from a user's edit.
     pub(super) fn note_intent(&mut self, id: LocalId, row: &Placed) {
         journal::encode(&Note::Intent(id, row), &mut self.notes);
     }
 
-    /// Notes the proposal in flight, or that there is none. The note must be written before the proposal leaves.
+    /// Notes the proposal in flight, or that there is none. The note must be written before the proposal leaves: the
+    /// log may commit it after a kill, and the next run has to know which rows it was about.
     pub(super) fn note_flight(&mut self, note: Option<ProposalNote>) {
         journal::encode(&Note::Flight(note), &mut self.notes);
     }
@@ -115,7 +124,7 @@ impl Rows {
         self.journal.append(&mut self.notes)
     }
 
-    /// See [`JournalFile::keep_reserve`].
+    /// Reserves disk space for further notes, so that the writer of a service can go on for a while if the disk fills.
     pub(super) fn keep_reserve(&mut self) {
         self.journal.keep_reserve();
     }
@@ -167,6 +176,7 @@ impl RowReader<'_> {
         let tables = Tables::of(self.index)?;
         let mut names = Vec::new();
         let mut at = id;
+        // The bound ends the walk even if rows form a cycle.
         for _ in 0..DEPTH_MAX {
             if at == LocalId::ROOT {
                 return Ok(Some(RelPath::root().join_all(names.iter().rev())));
@@ -197,6 +207,7 @@ impl RowReader<'_> {
     ) -> Result<Option<Vec<LocalId>>, IndexError> {
         let tables = Tables::of(self.index)?;
         let mut rows = Vec::new();
+        // `rows` is also the queue of a breadth-first search. One row beyond the limit shows that it is exceeded.
         let mut at = Some(directory);
         let mut next = 0;
         while let Some(parent) = at {

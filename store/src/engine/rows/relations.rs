@@ -1,4 +1,7 @@
 //! Relates rows to the agreed tree: their files, their places and their actual state.
+//!
+//! A row names its directory by a local number, and the log names it by a file id. These reads translate, so that a row
+//! can be compared with a *record*, the log's entry for a file.
 
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::reconcile::{Agreed, Decision, Place, View, reconcile};
@@ -64,6 +67,8 @@ impl<'a> RowReader<'a> {
     /// The actual state of a row's file: the third picture.
     pub(in crate::engine) fn actual(self, row: &Placed) -> Result<Actual, IndexError> {
         let Some(seen) = &row.seen else { return Ok(Actual::Gone) };
+        // Without the content, or the names of the accounts in its owner and ACL, a file cannot be compared with the
+        // log.
         let Some(body) = seen.body.clone().filter(|_| !seen.lacks_names()) else {
             return Ok(Actual::Unread);
         };
@@ -71,34 +76,40 @@ impl<'a> RowReader<'a> {
         Ok(Actual::Known(View { body, attributes: seen.attributes(), place }))
     }
 
+    /// The agreed state of a record, without its owner if owners are not replicated.
     pub(in crate::engine) fn agreed_of(self, record: &Record) -> Agreed {
         agreed_version(record, self.rule)
     }
 
-    /// Whether a row has the version, the place and the attributes of a record.
+    /// Whether a row has the version, the place and the attributes of a record. It must also be the row of that file,
+    /// and not of another one with the same name and content.
     pub(in crate::engine) fn is_as_logged(
         self,
         row: &Placed,
         record: &Record,
     ) -> Result<bool, IndexError> {
-        let Some(actual) = self.actual(row)?.known().filter(|it| it.place == place_in_log(record))
+        let Some(actual) =
+            self.actual(row)?.known().filter(|view| view.place == place_in_log(record))
         else {
             return Ok(false);
         };
-        Ok(row.base.as_ref().map(|it| it.id) == self.index.lookup(record.parent, &record.name)?
+        Ok(row.base.as_ref().map(|base| base.id)
+            == self.index.lookup(record.parent, &record.name)?
             && reconcile(Some(&self.agreed_of(record)), row.base.as_ref(), Some(&actual))
                 == Decision::Nothing)
     }
 
-    /// Whether the directory with this inode has its row and its record at a path.
+    /// Whether the directory with this inode has its row and its record at a path, and both are of the same file. A
+    /// directory that is new, or was just moved or swapped, has not. The folder itself is always known.
     pub(in crate::engine) fn is_known_directory(
         self,
         path: &RelPath,
         ino: u64,
     ) -> Result<bool, IndexError> {
         let Some(id) = self.resolve(path)? else { return Ok(false) };
-        let is_seen = self.seen_stat(id)?.is_some_and(|it| it.ino == ino);
+        let is_seen = self.seen_stat(id)?.is_some_and(|stat| stat.ino == ino);
         let file = self.file_of(id)?;
-        Ok(id == LocalId::ROOT || is_seen && file.is_some() && file == self.index.resolve(path)?)
+        Ok(id == LocalId::ROOT
+            || (is_seen && file.is_some() && file == self.index.resolve(path)?))
     }
 }

@@ -1,4 +1,8 @@
-//! Has the files read that are [in doubt](super::doubts).
+//! Asks the content worker to read the large files that are [in doubt](super::doubts): they may have been written
+//! although their size and times are unchanged.
+//!
+//! The doubt is all that tells such a write from corruption (*rot*). Once it is lost, a scrub would undo the write. So
+//! it is settled by a reading soon, before a flush, or by the next run.
 
 use pickbox_types::name::RelPath;
 
@@ -10,6 +14,7 @@ use crate::locate::LocalFile;
 use crate::placed::{LocalId, Placed};
 
 impl Engine {
+    /// Sends the files whose pause is over to the worker. A row without a content is read anyway, so its doubt ends.
     pub(super) fn check_doubts(&mut self) -> Result<(), Fatal> {
         for id in self.scrubs.doubts.take_due(self.clock.now_ms) {
             if !self.check_file(id)? {
@@ -22,12 +27,15 @@ impl Engine {
     /// Makes pending work of the files that may have a write which their times do not show, so that a flush waits for it.
     pub(in crate::engine) fn read_doubts_below(&mut self, below: &RelPath) -> Result<(), Fatal> {
         for id in self.scrubs.doubts.of_writers().collect::<Vec<_>>() {
-            if self.path_of_row(id)?.is_some_and(|path| path.is_within(below))
-                && !self.pending.is_unsettled(id)
-                && !self.scrubs.distrusts(id)
-                && !self.is_cut_row(id)?
-                && let Some(row) = self.row(id)?.filter(|row| row.content().is_some())
-            {
+            if !self.path_of_row(id)?.is_some_and(|path| path.is_within(below)) {
+                continue;
+            }
+            // The flush waits for a pending row already. A file that may be rotten must not be read as an edit. The files
+            // of a service are left to its cuts, which have doubts of their own.
+            if self.pending.is_unsettled(id) || self.scrubs.distrusts(id) || self.is_cut_row(id)? {
+                continue;
+            }
+            if let Some(row) = self.row(id)?.filter(|row| row.content().is_some()) {
                 self.scrubs.doubts.remove(id);
                 self.read_racy(id, row)?;
             }
@@ -35,7 +43,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Has the worker compare the file of a row with its content. False if the row has none.
+    /// Asks the worker to compare the file of a row with the row's content. False if the row has none.
     pub(in crate::engine) fn check_file(&mut self, id: LocalId) -> Result<bool, Fatal> {
         let file = self.row(id)?.map_or(Ok(None), |row| self.local_file(id, &row))?;
         let Some(file) = file else { return Ok(false) };
@@ -43,15 +51,19 @@ impl Engine {
         Ok(true)
     }
 
+    /// What the worker needs to read the file of a row; `None` if the row has no content or no path.
     pub(super) fn local_file(&self, id: LocalId, row: &Placed) -> Result<Option<LocalFile>, Fatal> {
         let (Some(content), Some(seen)) = (row.content(), &row.seen) else { return Ok(None) };
         Ok(self.path_of_row(id)?.map(|path| LocalFile { row: id, path, stat: seen.stat, content }))
     }
 
-    /// The node stops: its next run reads the files in doubt, and knows the rotten ones.
+    /// Prepares a stop. Doubts are not stored, so the rows of all files that may have been written forget their
+    /// contents, and the next run reads them. The files that are known to be rotten are stored.
     pub(in crate::engine) fn save_doubts(&mut self) -> Result<(), Fatal> {
         let suspects = &self.scrubs.suspects;
-        let at_risk = |id: &LocalId| suspects.get(*id).is_some_and(|it| it.risk.is_some());
+        // These may be rotten, but a write cannot be excluded, for example one through another hard link.
+        let at_risk =
+            |id: &LocalId| suspects.get(*id).is_some_and(|suspect| suspect.risk.is_some());
         let linked: Vec<_> = suspects.ids().filter(at_risk).collect();
         // A file that was read while it was open may get further bytes under the same times, and be closed unseen.
         let mut open = Vec::new();
@@ -65,6 +77,7 @@ impl Engine {
         self.save_rotten()
     }
 
+    /// Removes the content from a row, so that its file is read again.
     pub(in crate::engine) fn forget_content(&mut self, id: LocalId) -> Result<(), Fatal> {
         let Some(mut row) = self.row(id)?.filter(|row| row.content().is_some()) else {
             return Ok(());

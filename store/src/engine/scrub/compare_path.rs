@@ -30,11 +30,13 @@ pub(super) struct Mismatch {
 /// The result for one path.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Compared {
+    /// The disk has what the log says.
     Equal,
     /// It is ignored, or cannot be replicated.
     Exempt,
     /// It changed while it was read, or the engine has work pending for it.
     Changing,
+    /// It differs, and nothing that the engine knows explains that.
     Differs(Box<Mismatch>),
 }
 
@@ -44,6 +46,7 @@ impl Engine {
         let Some((directory, name)) = path.split() else { return Ok(Compared::Equal) };
         match self.disk.folder.dir(&directory) {
             Ok(dir) => self.compare_entry(&dir, &name),
+            // The directory was open a moment ago, so it has probably been moved or removed.
             Err(_) => Ok(Compared::Changing),
         }
     }
@@ -67,6 +70,7 @@ impl Engine {
             (Found::Absent, Some(_), _) => vec![Difference::Missing],
             (Found::Unknown(error), ..) => vec![Difference::Unreadable(error.errno())],
             (Found::Present(_), None, _) => vec![Difference::Extra],
+            // The directory has no row yet, and attributes cannot be read without one.
             (Found::Present(_), Some(_), None) => return Ok(Compared::Changing),
             (Found::Present(stat), Some(agreed), Some(parent)) => {
                 match self.read_differences(parent, dir, name, stat, seen, agreed) {
@@ -85,7 +89,8 @@ impl Engine {
         Ok(Compared::Differs(Box::new(Mismatch { differences, stat, row, record })))
     }
 
-    /// Whether the guarantees make an exception for a path. `status` names such paths, apart from ignored ones.
+    /// Whether the guarantees make an exception for a path: it is ignored, is one of the daemon's own, is the journal
+    /// or write-ahead log of a database, was left out for a reason that `status` names, or is a socket, pipe or device.
     fn is_exempt(
         &mut self,
         path: &RelPath,
@@ -94,6 +99,7 @@ impl Engine {
     ) -> Result<bool, Fatal> {
         let is_directory = stat.map(|stat| stat.kind == Kind::Directory);
         let is_agreed_directory = agreed.map(|record| record.body == Body::Directory);
+        // A rule may apply to directories only, and disk and log may disagree about the kind, and about the rules.
         for is_directory in is_directory.into_iter().chain(is_agreed_directory) {
             if self.ignored_here(path, is_directory)?.is_some()
                 || self.ignored_in_log(path, is_directory)?.is_some()
@@ -107,6 +113,7 @@ impl Engine {
             || stat.is_some_and(|stat| stat.kind == Kind::Special))
     }
 
+    /// Reads an entry and compares it with its record.
     fn read_differences(
         &mut self,
         parent: LocalId,
@@ -116,6 +123,7 @@ impl Engine {
         seen: Option<&Seen>,
         record: &Record,
     ) -> Result<(Vec<Difference>, Hashing), AttributesUnknown> {
+        // If the file is as its row has it, the worker has just checked the row's hash against the bytes.
         let verified =
             seen.filter(|seen| seen.stat.same_to_ctime(&stat)).and_then(|seen| seen.body.clone());
         let (body, bytes) = match (stat.kind, verified, &record.body) {
@@ -124,6 +132,8 @@ impl Engine {
                 (Body::Symlink { target: dir.read_link(name)?.1 }, Hashing::Known)
             }
             (_, Some(body), _) => (body, Hashing::Known),
+            // Hashing a large file would stop the engine. It is assumed to be equal, and stays a mismatch until it has
+            // been read.
             (_, None, Body::File { content, .. }) if stat.size > INLINE_BYTES_MAX => {
                 (Body::File { size: stat.size, content: *content }, Hashing::NotHashed)
             }
@@ -132,10 +142,10 @@ impl Engine {
                 (Body::File { size: stat.size, content: ContentId::of(&data) }, Hashing::Known)
             }
         };
-        let read = self.read_attributes((parent, name), &stat, seen)?;
+        let read = self.read_attributes(parent, name, &stat, seen)?;
         let attributes = self.seen(stat, None, seen).with(Some(read.attached)).attributes();
         let agreed = self.agreed_of(record).view;
-        Ok((differences((&body, &attributes), (&agreed.body, &agreed.attributes)), bytes))
+        Ok((differences(&body, &attributes, &agreed.body, &agreed.attributes), bytes))
     }
 
     /// Whether pending work explains a difference at a path: work for the path itself, or for a directory above it that
@@ -150,13 +160,16 @@ impl Engine {
             let file = self.index.resolve(&at)?;
             let own_file = local.map_or(Ok(None), |local| self.file_of(local))?;
             let own_row = file.map_or(Ok(None), |file| self.row_of(file))?;
+            // After a rename, the row at this path and the file that the log has here may differ. Both count.
             let is_pending =
                 [local, own_row].into_iter().flatten().any(|id| self.has_work_for_row(id))
                     || [file, own_file]
                         .into_iter()
                         .flatten()
                         .any(|id| self.inbound.unplaced.since_of(id).is_some());
-            if is_pending && (at == *path || own_file != file) {
+            // Other work for a directory, such as a new mode, explains nothing below it.
+            let is_misplaced = own_file != file;
+            if is_pending && (at == *path || is_misplaced) {
                 return Ok(true);
             }
             at = above;
@@ -175,6 +188,8 @@ impl Engine {
 /// Whether the hash of a file's bytes is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Hashing {
+    /// The comparison covers the bytes.
     Known,
+    /// The file is large and has changed since its row was written, so its bytes were not compared.
     NotHashed,
 }

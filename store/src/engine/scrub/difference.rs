@@ -1,4 +1,4 @@
-//! How an entry of the folder differs from its record in the log.
+//! How an entry of the folder differs from its record in the log, in the words that `fsck` prints.
 
 use std::fmt;
 
@@ -12,6 +12,7 @@ pub(super) enum Difference {
     Missing,
     /// Only the disk has it.
     Extra,
+    /// A file, directory or symlink is where the log has another of the three.
     Kind {
         disk: &'static str,
         log: &'static str,
@@ -24,7 +25,9 @@ pub(super) enum Difference {
     },
     ModificationTime,
     Owner,
+    /// The POSIX ACLs.
     AccessList,
+    /// The extended attributes named `user.*`.
     UserAttributes,
     /// The disk returned this error, so nothing is known.
     Unreadable(rustix::io::Errno),
@@ -56,10 +59,13 @@ fn kind_name(body: &Body) -> &'static str {
     }
 }
 
-/// All differences between an entry of the disk and its record. Both are in the terms of the log.
+/// All differences between an entry of the disk (`body`, `disk`) and its record (`agreed`, `log`). Both are in the
+/// terms of the log. If the kinds differ, nothing else is worth comparing.
 pub(super) fn differences(
-    (body, disk): (&Body, &Attributes),
-    (agreed, log): (&Body, &Attributes),
+    body: &Body,
+    disk: &Attributes,
+    agreed: &Body,
+    log: &Attributes,
 ) -> Vec<Difference> {
     if kind_name(body) != kind_name(agreed) {
         return vec![Difference::Kind { disk: kind_name(body), log: kind_name(agreed) }];

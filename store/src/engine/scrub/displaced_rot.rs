@@ -1,7 +1,8 @@
-//! Rot in a small file that shows only when a change of another node takes the file out of the folder.
+//! Handles corruption (*rot*) in a small file that shows only when a change of another node takes the file out of the
+//! folder.
 //!
-//! Other bytes in a displaced file usually are an edit that raced with the change. If nothing can have written them,
-//! they must not bring a deleted file back, or make a conflict copy.
+//! Such a *displaced* file is read then. Other bytes in it usually are an edit that raced with the change. If nothing
+//! can have written them, they must not bring a deleted file back, or make a conflict copy.
 
 use pickbox_fs::Dir;
 use pickbox_fs::lease::Lease;
@@ -18,10 +19,15 @@ use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed, Seen};
 
 impl Engine {
-    /// Call this right before the file of a row leaves the folder: the rename changes its ctime.
+    /// Whether a program may have written to the file of a row since it was read. Call this right before the file
+    /// leaves the folder: the rename changes its ctime.
     pub(in crate::engine) fn was_written(&self, id: LocalId, row: &Placed, dir: &Dir) -> Written {
         let Some(seen @ Seen { stat, .. }) = &row.seen else { return Written::Maybe };
+        // A write in the same tick of the clock as the last one keeps the times, unless they differ from each other. If
+        // they are old, its event would have come by now.
         let would_show = shows_writes(stat) || is_long_unchanged(&self.disk.folder, stat);
+        // Only small files are read when they leave. Before the first scan has ended, and in a file that changed just
+        // before the last stop (*racy*), there may be a write that had no event.
         let is_untouched = stat.kind == Kind::File
             && stat.size <= INLINE_BYTES_MAX
             && would_show
@@ -36,11 +42,13 @@ impl Engine {
     pub(in crate::engine) fn keep_rotten(&mut self, name: &Name, seen: &Seen) -> bool {
         let Some(Body::File { content, .. }) = seen.body else { return false };
         let staging = &self.disk.staging;
+        // A program that still has it open may write to it, so it has to wait in quarantine.
         let closed = staging.open_read(name).ok().filter(|file| file.lease() == Lease::Idle);
         let (stat, bytes) =
             match closed.map(|file| staging.read_small_from(name, &file, INLINE_BYTES_MAX)) {
                 Some(Ok((stat, Some(bytes)))) => (stat, bytes),
-                // It is repaired like any unreadable object of the history.
+                // The disk cannot return the bytes. The file is kept under its expected hash, and repaired like any
+                // unreadable object of the history.
                 Some(Err(error)) if is_damage(error.errno()) => {
                     return self.keep_in_history(name, content);
                 }

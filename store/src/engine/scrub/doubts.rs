@@ -1,5 +1,8 @@
 //! Large files that may have been written though their size and times do not tell: a writer closed them, they were
-//! renamed unwatched, or they have other names. They are read soon. Later, other bytes in them would count as rot.
+//! renamed unwatched, or they have other names.
+//!
+//! The content worker reads them soon. While the doubt lasts, other bytes in them may be an edit; without it they would
+//! count as corruption, and be undone.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +13,7 @@ use crate::placed::{LocalId, Placed};
 
 /// The pause before a file is read grows with its size, so that a database that is opened all the time costs little.
 const PAUSE_MS_MIN: u64 = 1_000;
+/// The pause is one millisecond longer for so many bytes.
 const PAUSE_BYTES_PER_MS: u64 = 20_000;
 /// The worker does not answer for a file that is open for writing. It is asked again after so many pauses.
 const PAUSES_BEFORE_RETRY: u64 = 10;
@@ -34,6 +38,8 @@ struct Doubt {
 }
 
 impl Doubts {
+    /// Notes a sign that a file may have been written. Small files are left out, since they are read at once, and so
+    /// are rows without a content, which are read anyway.
     pub(in crate::engine) fn insert(
         &mut self,
         id: LocalId,
@@ -45,6 +51,7 @@ impl Doubts {
         if size > INLINE_BYTES_MAX {
             let pause_ms = PAUSE_MS_MIN + size / PAUSE_BYTES_PER_MS;
             let due_ms = now_ms + pause_ms;
+            // Further signs do not put the reading off, or a file that is opened all the time would never be read.
             let due_ms = self.rows.get(&id).map_or(due_ms, |doubt| doubt.due_ms.min(due_ms));
             let risk = self.risk(id).map_or(risk, |known| known.max(risk));
             self.rows.insert(id, Doubt { risk, due_ms, pause_ms, is_asked: false });
@@ -65,7 +72,8 @@ impl Doubts {
         self.rows.remove(&id);
     }
 
-    /// The worker found the bytes that the row names.
+    /// The worker found the expected bytes. That ends the doubt only if it was asked after the last sign of a writer;
+    /// an earlier reading says nothing about that writer.
     pub(super) fn confirmed(&mut self, id: LocalId) {
         if self.rows.get(&id).is_some_and(|doubt| doubt.is_asked) {
             self.remove(id);

@@ -1,4 +1,6 @@
-//! Decides from metadata and events whether a write to a file can be excluded.
+//! Decides from metadata and events whether a write to a file can be excluded. If so, its row keeps the content without
+//! a reading. A reading would take corrupt bytes for an edit, and a mere rename or `chmod` would spread them to all
+//! nodes.
 //!
 //! A program can write to a file and restore its modification time, so equal size and modification time prove nothing.
 //! Only the change time cannot be set. If it differs, an event has to explain that, and no event of a write may have
@@ -7,7 +9,7 @@
 use pickbox_types::observation::Hint;
 use pickbox_types::stat::{Kind, Stat};
 
-/// Why a file may have been written although no size or time shows it.
+/// Why a file may have been written although no size or time shows it. The greater risk comes last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::engine) enum WriteRisk {
     /// It has several names. A write raises an event only if all of them are in the folder.
@@ -18,8 +20,11 @@ pub(in crate::engine) enum WriteRisk {
 
 /// Whether the watcher has seen all events of a name since its last look, and none was of a writer.
 pub(in crate::engine) fn excludes_writes(hint: Hint) -> bool {
+    // `HOT`: it is still open for writing. `Hint::has` asks for any of the given hints.
     let written = Hint::WROTE.with(Hint::HOT);
+    // Events may be lost, or a listing found the name instead of an event.
     let unwatched = Hint::INCOMPLETE.with(Hint::FRESH).with(Hint::SCANNED);
+    // A rename without its other half (`PAIRED`) comes from where no write is watched.
     let comes_from_outside = hint.has(Hint::MOVED_HERE) && !hint.has(Hint::PAIRED);
     !hint.has(written.with(unwatched)) && !comes_from_outside
 }
@@ -29,11 +34,13 @@ pub(in crate::engine) fn is_explained(before: &Stat, now: &Stat, hint: Hint) -> 
     // A name that is gone may have been used for a write.
     let keeps_names = now.nlink >= before.nlink;
     let has_event = hint.has(Hint::PAIRED.with(Hint::CREATED).with(Hint::ATTRIBUTES));
+    // A further link moves the change time too, without an event for this name.
+    let explains_ctime = has_event || now.nlink > before.nlink || now.ctime == before.ctime;
     now.kind == Kind::File
         && excludes_writes(hint)
         && before.same_content_hint(now)
         && keeps_names
-        && (has_event || now.nlink > before.nlink || now.ctime == before.ctime)
+        && explains_ctime
 }
 
 /// The risk that is left if [`is_explained`] holds.
@@ -42,6 +49,7 @@ pub(in crate::engine) fn remaining_risk(
     now: &Stat,
     hint: Hint,
 ) -> Option<WriteRisk> {
+    // Both names are known to be in the folder then: the old one, and the one that the event is about.
     let is_first_link = (before.nlink, now.nlink) == (1, 2) && hint.has(Hint::CREATED);
     (now.nlink > 1 && !is_first_link).then_some(WriteRisk::OtherNames)
 }

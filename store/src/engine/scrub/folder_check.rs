@@ -1,8 +1,10 @@
-//! The part of `fsck` that compares the folder with the log, after the content worker has verified the bytes.
+//! The part of `fsck` that compares the folder with the log, after the content worker has verified the bytes. It finds
+//! the changes that the daemon has missed.
 //!
 //! A difference may only be a change whose event is still on its way. So it is a *suspect* first, and counts once the
-//! watcher has reported all earlier events and disk, row and record are still the same. The path is then examined like
-//! any edit, which repairs it, and compared a last time.
+//! watcher has reported all earlier events and disk, row and record are still the same. The watcher shows that by its
+//! answer to a numbered question, a *barrier*. The path is then examined like any edit, which repairs it, and compared
+//! a last time.
 
 use pickbox_fs::FolderError;
 use pickbox_fs::lease::Lease;
@@ -25,8 +27,9 @@ const STEPS_PER_PASS: usize = 4;
 const SUSPECTS_MAX: usize = 1_024;
 /// The watcher is asked again after this time: it may have been too busy to take the request.
 const ASK_AGAIN_MS: u64 = 10_000;
-/// How long the check waits for repairs, and the pause between two looks at them.
+/// How long the check waits for repairs.
 const REPAIR_MS: u64 = 30_000;
+/// The pause between two looks at the paths that are being repaired.
 const LOOK_MS: u64 = 100;
 
 /// A comparison that is under way.
@@ -44,15 +47,14 @@ pub(super) struct FolderCheck {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CheckPhase {
+    /// Paths are compared, and those that differ become suspects.
     Walking,
     /// The watcher reports the events from before the suspects were found.
     Confirming,
     /// The watcher examines the confirmed paths.
     Examining,
     /// What it found is being sent or written, until this time at most.
-    Repairing {
-        until_ms: u64,
-    },
+    Repairing { until_ms: u64 },
 }
 
 impl FolderCheck {
@@ -71,7 +73,7 @@ impl FolderCheck {
     /// Begins a phase that ends with the watcher's answer.
     fn await_watcher(&mut self, phase: CheckPhase) {
         self.phase = phase;
-        self.barrier = self.barrier + 1;
+        self.barrier += 1;
         self.due_ms = 0;
     }
 }
@@ -89,6 +91,7 @@ impl Engine {
         else {
             return Ok(());
         };
+        // While the node is halted, differences are to be expected and would not be repaired. The check ends.
         if let Some(why) = self.why_no_scrub() {
             self.scrubs
                 .problems
@@ -108,6 +111,7 @@ impl Engine {
             check.due_ms = now_ms + ASK_AGAIN_MS;
         }
         if is_over {
+            // The walk shows neither accounts that this host lacks, nor the files beneath a mount.
             for alarm in self.account_alarms() {
                 self.scrubs.problems.add(alarm.text);
             }
@@ -129,6 +133,7 @@ impl Engine {
                     check.walk = None;
                     break;
                 }
+                // The directory was removed, replaced or moved since it was found.
                 FolderStep::Failed(
                     FolderError::Absent(_)
                     | FolderError::NotDirectory(_)
@@ -147,6 +152,8 @@ impl Engine {
                     for name in names {
                         let path = dir.path().join(&name);
                         let compared = self.compare_entry(dir, &name)?;
+                        // An ignored directory is not entered. An entry that cannot be examined may be a directory, so
+                        // it is tried.
                         if compared != Compared::Exempt
                             && dir.look(&name).may_be(|stat| stat.kind == Kind::Directory)
                         {
@@ -189,6 +196,7 @@ impl Engine {
             CheckPhase::Confirming => {
                 for (path, before) in std::mem::take(&mut check.suspects) {
                     match self.compare_path(&path)? {
+                        // Nothing has moved, and all earlier events are in: the daemon has missed this difference.
                         Compared::Differs(now)
                             if now == before && !self.may_change_silently(&path, &now, flushed) =>
                         {
@@ -214,8 +222,9 @@ impl Engine {
         Ok(())
     }
 
-    /// Whether a file differs because a program has it open for writing, or changed it through another hard link. The
-    /// watcher finds both by itself later.
+    /// Whether a path may differ for a reason that needs no repair: it belongs to a service with unsent changes, a
+    /// program has it open for writing, or it was changed through another hard link. The daemon finds all of these by
+    /// itself later.
     fn may_change_silently(&self, path: &RelPath, mismatch: &Mismatch, flushed: &Flushed) -> bool {
         if self.cuts.may_find_changes(path) {
             return true;
@@ -230,14 +239,17 @@ impl Engine {
             let file = self.disk.folder.dir(&directory).and_then(|dir| dir.open_read(&name));
             match file.map(|file| file.writers().unwrap_or(Lease::Unknown)) {
                 Ok(Lease::Busy) => true,
+                // The watcher lists only some of the open files. If its list is cut short, this may be one of the rest.
                 Ok(Lease::Unknown) => flushed.open_count > flushed.open.len(),
                 Ok(Lease::Idle) | Err(_) => false,
             }
         };
-        stat.nlink > 1 && mismatch.row.is_some() || flushed.open.contains(path) || is_open()
+        // The watcher checks only the hard links that it knows of.
+        let is_known_link = stat.nlink > 1 && mismatch.row.is_some();
+        is_known_link || flushed.open.contains(path) || is_open()
     }
 
-    /// Has a path examined, and queues the work that its row and its record call for.
+    /// Asks the watcher to examine a path, and queues the work that its row and its record call for.
     fn examine_mismatch(&mut self, path: &RelPath, mismatch: &Mismatch) -> Result<(), Fatal> {
         if !mismatch.differences.is_empty() && self.may_log() {
             log::warn!(
@@ -249,6 +261,7 @@ impl Engine {
         if mismatch.stat.is_some_and(|stat| stat.kind == Kind::Directory)
             && mismatch.record.is_none()
         {
+            // The walk does not enter a directory that the log lacks, so its entries are unknown too.
             self.ask_watch(WatchRequest::Rescan(path.clone()));
         }
         if let Some((id, _)) = mismatch.row {
@@ -264,13 +277,15 @@ impl Engine {
     fn report_repairs(&mut self, check: &mut FolderCheck, until_ms: u64) -> Result<(), Fatal> {
         for (path, before) in std::mem::take(&mut check.suspects) {
             let compared = self.compare_path(&path)?;
+            // The repair is still being sent or placed.
             if compared == Compared::Changing && self.clock.now_ms < until_ms {
                 check.suspects.push((path, before));
                 continue;
             }
             let mut differences = before.differences;
             if differences.is_empty() {
-                // The file has been hashed by now. If its bytes were others, the log has taken them as an edit.
+                // It was only a large file with other times, which has been hashed by now. If its bytes were others,
+                // the log has taken them as an edit. Otherwise there is nothing to report.
                 let agreed = before.record.map_or(Ok(None), |(id, record)| {
                     self.index.record(id).map(|now| now.filter(|now| now.body != record.body))
                 })?;

@@ -1,4 +1,5 @@
-//! Lists the paths that `fsck` compares: all that the disk has, and all that only the log has.
+//! Lists the paths that `fsck` compares: all that the disk has, and all that only the log has. Each directory is listed
+//! from the disk first, and then from the log. The walk goes in small steps, so that edits do not wait for it.
 
 use pickbox_fs::{Dir, Folder, FolderError, Listing};
 use pickbox_types::name::{Name, RelPath};
@@ -7,7 +8,7 @@ use pickbox_types::record::FileId;
 use crate::engine::fatal::Fatal;
 use crate::index::IndexDb;
 
-/// Names of the log that are read together.
+/// The most names that one step reads.
 const PAGE_NAMES: usize = 64;
 
 /// A walk that is done a step at a time. It enters only the directories that it is given.
@@ -61,12 +62,16 @@ impl FolderWalk {
             };
             let (names, next) = match source {
                 WalkSource::Disk(mut listing) => {
-                    let names =
-                        listing.by_ref().take(PAGE_NAMES).map(|entry| entry.map(|it| it.name));
+                    let names = listing
+                        .by_ref()
+                        .take(PAGE_NAMES)
+                        .map(|entry| entry.map(|found| found.name));
                     match (names.collect::<Result<Vec<_>, _>>(), index.resolve(dir.path())?) {
                         (Err(error), _) => return Ok(FolderStep::Failed(error)),
-                        // The log has moved or deleted the directory since.
+                        // The log does not have the directory, or has moved or deleted it since. Its entries have
+                        // nothing to be compared with.
                         (Ok(_), None) => continue,
+                        // A full page: the listing may have more.
                         (Ok(names), _) if names.len() == PAGE_NAMES => {
                             (names, WalkSource::Disk(listing))
                         }
@@ -78,6 +83,8 @@ impl FolderWalk {
                 WalkSource::Log { directory, after } => {
                     let page = index.children(directory, after.as_ref(), PAGE_NAMES)?;
                     let Some((last, _)) = page.last().cloned() else { continue };
+                    // Names that the disk has came with its listing. One that cannot be examined is compared, so that
+                    // the error is reported.
                     let may_lack = |name: &Name| !dir.look(name).surely_exists();
                     let names = page.into_iter().map(|(name, _)| name).filter(may_lack).collect();
                     (names, WalkSource::Log { directory, after: Some(last) })

@@ -1,5 +1,6 @@
-//! The rot that was confirmed, by inode. It follows a file through renames, links and restarts: a file that still has
-//! exactly the rotten bytes was not edited, whatever else happened to it.
+//! The corruption (*rot*) that was confirmed, by inode. It follows a file through renames, links and restarts: a file
+//! that still has exactly the rotten bytes was not edited, whatever else happened to it. Without this, a `touch` would
+//! have the file read again, and its rot sent to all nodes.
 
 use std::collections::VecDeque;
 
@@ -57,6 +58,7 @@ impl KnownRot {
 }
 
 impl RottenInode {
+    /// Whether a `stat` is of this inode. Numbers are reused, so the birth time counts too.
     fn is(&self, stat: &Stat) -> bool {
         (self.ino, self.btime) == (stat.ino, stat.btime)
     }

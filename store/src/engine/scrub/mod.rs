@@ -1,11 +1,21 @@
-//! Rot: bytes that changed on the disk, or cannot be read any more, although no program wrote them.
+//! Finds and repairs *rot*: bytes that changed on the disk, or cannot be read any more, although no program wrote them.
+//! Taken for an edit, rot would replace the sound version on all nodes.
 //!
-//! [`evidence`] tells whether a write can be excluded, and [`doubts`] has the files for which it cannot. [`verdict`]
-//! decides between rot and an edit, whoever read the file. [`repair`] replaces rotten files, [`sound_copies`] lets their
-//! changes go on meanwhile, and [`old_versions`] repairs the history.
-//!
-//! [`order`] has the scrubs that an admin orders, and the engine's part of `fsck`. [`folder_check`] compares the
-//! folder with the log for it.
+//! | file | job |
+//! |---|---|
+//! | [`evidence`] | tells whether a write can be excluded |
+//! | [`doubts`], `checks` | the large files for which it cannot, and their reading |
+//! | `suspects` | files with unexpected bytes, until the watcher has reported all earlier events |
+//! | [`verdict`] | decides between rot and an edit, whoever read the file |
+//! | `known_rot` | remembers confirmed rot by inode |
+//! | [`repair`] | replaces rotten files |
+//! | [`sound_copies`] | lets their changes go on meanwhile |
+//! | `displaced_rot` | rot that shows only when a file leaves the folder |
+//! | [`old_versions`] | repairs the history |
+//! | [`order`] | the scrubs that an admin orders, and the engine's part of `fsck` |
+//! | [`folder_check`], `folder_walk` | compare the whole folder with the log for `fsck` |
+//! | `compare_path`, `difference` | compare one path |
+//! | `tick` | timer work |
 
 mod checks;
 mod compare_path;
@@ -46,18 +56,19 @@ pub(super) struct Scrubs {
     rotten: BTreeMap<LocalId, (LocalFile, ContentId)>,
     /// Damaged objects of the history that wait for their contents, with their sizes.
     versions: BTreeMap<ContentId, u64>,
-    /// When both are looked at next.
+    /// When the repairs of `rotten` and `versions` are tried next.
     retry_ms: u64,
-    /// Until then a rotten file that has to wait is no problem yet.
+    /// Until then a rotten file that has to wait is not reported: its change may just be on its way into the log.
     patient_until_ms: u64,
-    /// Large contents that were taken unread to another name, with the row of that name.
+    /// Large contents that were taken unread to another name, with the row of that name. The deletion of the old name
+    /// waits for that row: if the file is rotten, the other nodes have the only sound copies.
     new_names: BTreeMap<ContentId, LocalId>,
     known: KnownRot,
     suspects: RotSuspects,
     pub(super) doubts: Doubts,
     /// The worker's part of the last ordered scrub.
     ordered: Option<ScrubReport>,
-    /// The engine's part of it.
+    /// The engine's part of that scrub: what it repaired, what it could not, and how many changing paths it skipped.
     repaired: Findings,
     problems: Findings,
     skipped: u64,
@@ -68,7 +79,7 @@ pub(super) struct Scrubs {
 }
 
 impl Scrubs {
-    /// Whether a repair waits for a content.
+    /// Whether a repair waits for a content, so that it has to stay in staging.
     pub(super) fn wants(&self, content: ContentId) -> bool {
         self.versions.contains_key(&content) || self.has_rotten_file_with(content)
     }
@@ -77,7 +88,7 @@ impl Scrubs {
         self.rotten.values().any(|(file, _)| file.content == content)
     }
 
-    /// Whether the file of a row is known not to have this content, as it should.
+    /// Whether the file of a row should have this content, and is known not to have it.
     pub(super) fn is_rotten(&self, id: LocalId, content: ContentId) -> bool {
         self.rotten.get(&id).is_some_and(|(file, _)| file.content == content)
     }

@@ -1,4 +1,7 @@
-//! Replaces damaged objects of the history with copies from other nodes.
+//! Replaces damaged *objects* of the history, the files that hold old versions, with copies from other nodes.
+//!
+//! A scrub finds them, or the check after a power outage: objects are not synced one by one, so an outage may tear
+//! recent ones. The copy is fetched into staging, and moved from there into the history.
 
 use pickbox_types::content_id::ContentId;
 use pickbox_types::history_rows::HistoryFilter;
@@ -17,14 +20,16 @@ use crate::state_file::{self, Survives};
 const UNCHECKED_FILE: &str = "unchecked-versions";
 
 impl Engine {
-    /// Has the objects read that a power outage may have damaged, also if a former run did not finish that.
+    /// Asks the worker to read the objects that a power outage may have damaged, also if a former run did not finish
+    /// that.
     pub(in crate::engine) fn check_versions_after_outage(&mut self) {
         let state = self.disk.state.dir();
         let unfinished = match state.as_ref().map(|dir| state_file::load(dir, UNCHECKED_FILE)) {
             Ok(Ok(Some(time))) => time,
-            // Without a time, all are read.
+            // The file is damaged or cannot be read. Without a time, all objects are read.
             _ => Some(Time::default()),
         };
+        // An unfinished check is of an earlier outage, so it covers the present one too.
         let Some(noticed) = unfinished.or(self.lifecycle.outage.as_ref().map(|outage| outage.time))
         else {
             return;
@@ -36,7 +41,7 @@ impl Engine {
         self.out.push_back(Outgoing::Content(ContentCommand::VerifyAfterOutage(noticed)));
     }
 
-    /// They are read. If the file cannot be removed, the next run reads them again.
+    /// The worker has read those objects. If the note cannot be removed, the next run only reads them again.
     pub(in crate::engine) fn versions_checked_after_outage(&self) {
         // A damaged version that a sound one has replaced meanwhile was not read, and waits to be deleted.
         self.disk.history.request_trim();
@@ -45,11 +50,13 @@ impl Engine {
 
     /// An object of the history cannot be read, or was corrupt and is removed.
     pub(in crate::engine) fn version_damaged(&mut self, content: ContentId) -> Result<(), Fatal> {
+        // A removed object that no listed version names is not needed.
         let Some(size) = self.size_of_version(content)? else { return Ok(()) };
         if self.scrubs.versions.len() < ROTTEN_MAX {
             self.scrubs.versions.insert(content, size);
             self.fetch_from(content, size, Vec::new());
         } else {
+            // Too many repairs wait, so it is left to the background work that fetches missing old versions.
             self.fetch_version_later(content, size);
         }
         Ok(())
@@ -65,7 +72,9 @@ impl Engine {
         Ok(object.and_then(|file| file.stat().ok()).map(|stat| stat.size))
     }
 
-    /// A content is in staging. If its object in the history is damaged, it goes there, after all others who need it.
+    /// A content is in staging. If its object in the history is damaged, it goes there. That takes it out of staging,
+    /// so files of the folder come first: rotten ones, and those that wait to be placed. `retry_versions` fetches it
+    /// again then.
     pub(in crate::engine) fn repair_version(&mut self, content: ContentId) -> Result<(), Fatal> {
         if !self.scrubs.versions.contains_key(&content)
             || self.scrubs.has_rotten_file_with(content)
@@ -75,9 +84,11 @@ impl Engine {
             return Ok(());
         }
         self.scrubs.versions.remove(&content);
+        // The version was dropped from the history meanwhile.
         if self.size_of_version(content)?.is_none() {
             return Ok(());
         }
+        // An object that is still there was unreadable. A corrupt one was removed when it was found.
         if self.disk.history.has(content) {
             self.scrubs.repaired.add(format!(
                 "the old version {content} could not be read and has been replaced with an intact copy"
@@ -90,10 +101,12 @@ impl Engine {
     /// Gives up on an object of the history that cannot be fetched. An unreadable one stays, so the next scrub tries
     /// again.
     pub(in crate::engine) fn version_not_fetched(&mut self, content: ContentId, why: FetchFailure) {
+        // The other nodes only have no slot free, and the next tick asks again.
         if why == FetchFailure::Busy {
             return;
         }
         let Some(size) = self.scrubs.versions.remove(&content) else { return };
+        // A node that is offline may have it.
         if why == FetchFailure::NobodyReachable {
             self.fetch_version_later(content, size);
         }

@@ -1,4 +1,8 @@
 //! Scrubs that an admin orders, and what `fsck` checks of the engine's own state.
+//!
+//! In a *scrub* the content worker reads the files, to find those that the disk has corrupted (*rotten* files). `fsck`
+//! is a scrub that also checks the index, staging and quarantine, and then compares the folder with the log. The report
+//! joins the worker's findings and the engine's.
 
 use pickbox_types::moment_scope::is_marker;
 use pickbox_types::requests::Answer;
@@ -24,10 +28,11 @@ impl Engine {
         if let Some(why) = self.why_no_scrub() {
             return Ok(Answer::Blocked(why));
         }
+        // The comparison is the last part of an `fsck`, which checks the most. The worker's report is done by then.
         let is_comparing = self.scrubs.folder_check.is_some();
-        if !is_comparing
-            && self.scrubs.ordered.as_ref().is_none_or(|report| report.done || report.kind < kind)
-        {
+        let is_running =
+            self.scrubs.ordered.as_ref().is_some_and(|report| !report.done && report.kind >= kind);
+        if !is_comparing && !is_running {
             // The worker reads committed rows.
             self.index.commit()?;
             self.scrubs.ordered = Some(ScrubReport { kind, ..ScrubReport::default() });
@@ -46,6 +51,7 @@ impl Engine {
 
     /// The worker tells how far it is.
     pub(in crate::engine) fn scrubbed(&mut self, mut report: ScrubReport) -> Result<(), Fatal> {
+        // The report is of a scrub that a more thorough one has replaced.
         if self.scrubs.ordered.as_ref().is_none_or(|ordered| ordered.kind != report.kind) {
             return Ok(());
         }
@@ -68,15 +74,18 @@ impl Engine {
         // Both parts skip a file that is changing, so the sum would count it twice.
         report.skipped = report.skipped.max(self.scrubs.skipped);
         let Scrubs { rotten, suspects, versions, folder_check, .. } = &self.scrubs;
+        // Any other rotten file, suspect or damaged old version is still being decided or repaired.
         report.done &=
             failed == rotten.len() + suspects.len() + versions.len() && folder_check.is_none();
         Some(report)
     }
 
-    /// The records are those that the digest stands for, and their contents are here or on their way.
+    /// Checks that the records of the index add up to its stored digest and counts, and reports the files whose
+    /// contents cannot be fetched.
     fn check_references(&self, problems: &mut Findings) -> Result<(), Fatal> {
         let sums = recompute(&self.index)?;
         let counts = self.index.counts();
+        // Each record has one name, each file one entry in the table of contents, and each conflict one copy.
         let stored =
             (self.index.digest(), counts, counts.records(), counts.files, counts.conflicts);
         if (sums.digest, sums.counts, sums.names, sums.contents, sums.copies) != stored {
@@ -95,11 +104,15 @@ impl Engine {
         Ok(())
     }
 
-    /// Each file in quarantine has a row, and staging has only the worker's files between two passes.
+    /// Reports the entries of staging and quarantine that nothing accounts for. Between two passes, staging should have
+    /// only the worker's files, and each file in quarantine should have a row.
     fn check_orphans(&self, report: &mut ScrubReport) -> Result<(), Fatal> {
         for name in names_in(&self.disk.staging)? {
+            // Temporary files and complete contents.
             let is_the_workers =
                 name.as_bytes().starts_with(b"t.") || content_of_whole(&name).is_some();
+            // A write into a database may be reading the file, and a *stranded* one waits for another try to move it to
+            // quarantine.
             if !is_the_workers
                 && !self.inbound.database_writes.reads(&name)
                 && !self.inbound.stranded.contains_key(&name)
@@ -108,6 +121,8 @@ impl Engine {
             }
         }
         for name in names_in(&self.disk.quarantine)? {
+            // An *unclaimed* file is known, and gets its row when it can be examined. Write-ahead logs of replaced
+            // databases, and the markers that send events to the watcher, never have rows.
             if self.row_at(LocalId::QUARANTINE, &name)?.is_none()
                 && !self.inbound.unclaimed.contains(&name)
                 && parse_kept_wal(&name).is_none()

@@ -1,5 +1,8 @@
-//! Replaces a rotten file. Nothing is touched before its content is in staging, so a file of which no node has a sound
-//! copy stays as it is. The rotten bytes go to the history, if they can be read.
+//! Replaces a *rotten* file, one whose bytes the disk has corrupted, with a sound copy from another node.
+//!
+//! Nothing is touched before that copy is in staging, so a file of which no node has a sound copy stays as it is.
+//! Meanwhile its row keeps the sound content, so that the rot is never sent. The rotten bytes go to the history, if
+//! they can be read.
 
 use pickbox_types::content_id::ContentId;
 use pickbox_types::record::Body;
@@ -38,7 +41,8 @@ impl Engine {
         Ok(self.meta(row)?.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default())
     }
 
-    /// Stores them with the next checkpoint, if they have changed.
+    /// Stores the rotten files and inodes with the next checkpoint, if they have changed. A run that forgot them would
+    /// send the rotten bytes as an edit when it next reads the file.
     pub(super) fn save_rotten(&mut self) -> Result<(), Fatal> {
         let files = &self.scrubs.rotten;
         let inodes = &self.scrubs.known;
@@ -47,7 +51,9 @@ impl Engine {
             (INODES_ROW, inodes.is_empty(), postcard::to_allocvec(inodes)),
         ] {
             let bytes = bytes.map_err(|_| Fatal::Encode)?;
-            if !self.meta(row)?.map_or(is_empty, |stored| stored == bytes) {
+            let is_stored = self.meta(row)?.map_or(is_empty, |stored| stored == bytes);
+            if !is_stored {
+                // This asks for a checkpoint.
                 self.lifecycle.bytes_since_checkpoint +=
                     u64::try_from(bytes.len()).unwrap_or_default();
                 self.set_meta(row, &bytes)?;
@@ -56,7 +62,7 @@ impl Engine {
         Ok(())
     }
 
-    /// The file of a row is rotten and has the hash `found`: its content is fetched.
+    /// Notes that the file of a row is rotten and has the hash `found`, and fetches its sound content.
     pub(super) fn confirm_rot(
         &mut self,
         id: LocalId,
@@ -104,16 +110,21 @@ impl Engine {
     /// A content is in staging: the rotten files that should have it are placed anew.
     pub(in crate::engine) fn repair_with(&mut self, content: ContentId) -> Result<(), Fatal> {
         let waiting = self.scrubs.rotten.iter().filter(|(_, (file, _))| file.content == content);
-        for (id, (file, found)) in waiting.map(|(id, it)| (*id, it.clone())).collect::<Vec<_>>() {
+        let waiting: Vec<_> = waiting.map(|(id, rotten)| (*id, rotten.clone())).collect();
+        for (id, (file, found)) in waiting {
             let Some(mut row) = self.row_at_rest(&file)? else {
-                // `retry_repairs` comes back to it.
+                // It cannot be replaced now, and `retry_repairs` comes back to it. But if a change of it waits for
+                // sound bytes, that can go on.
                 self.resume_change(id)?;
                 continue;
             };
             let (Some(seen), Some(base)) = (&mut row.seen, &row.base) else { continue };
             self.scrubs.rotten.remove(&id);
+            // The row now gets the true hash. So the file differs from the log and is replaced, and the history keeps
+            // it under the hash that it has.
             seen.body = Some(Body::File { size: file.stat.size, content: found });
             let agreed = base.id;
+            // In the directory of a service that this host writes, nothing is placed otherwise.
             self.place_among_cuts(id, agreed)?;
             self.place_anew(id, row, agreed)?;
             let what = if found == UNREADABLE { "could not be read" } else { "was corrupt" };
@@ -130,7 +141,8 @@ impl Engine {
         self.scrubs.known.sound_content(stat, UNREADABLE).is_some()
     }
 
-    /// Whether a row is that of a rotten file which only waits to be exchanged: see [`Self::repair_with`].
+    /// Whether a row is that of a rotten file which only waits to be exchanged. [`Self::repair_with`] gives such a row
+    /// the rotten hash, both as what was seen and as its base.
     pub(super) fn is_being_replaced(&self, row: &Placed) -> bool {
         let (Some(found), Some(seen), Some(base)) = (row.content(), &row.seen, &row.base) else {
             return false;
@@ -146,6 +158,7 @@ impl Engine {
         id: LocalId,
         row: &mut Placed,
     ) -> Result<(), Fatal> {
+        // A row that is being replaced needs its rotten hash, or the file would look sound and stay.
         if self.scrubs.known.is_empty() || self.is_being_replaced(row) {
             return Ok(());
         }
@@ -155,6 +168,7 @@ impl Engine {
         };
         seen.body = Some(Body::File { size: seen.stat.size, content });
         self.set_row(id, Some(row))?;
+        // The offer is one of the rotten bytes.
         self.cancel_offer(id);
         self.confirm_rot(id, row, found)
     }
@@ -162,6 +176,7 @@ impl Engine {
     /// Forgets rotten files that were written since, and fetches again for those that were busy.
     pub(super) fn retry_repairs(&mut self) -> Result<(), Fatal> {
         for (id, (mut file, found)) in std::mem::take(&mut self.scrubs.rotten) {
+            // A row without a content is being read, and may turn out unchanged.
             let is_same = |row: &Placed| {
                 row.content().is_none_or(|content| content == file.content || content == found)
                     && row.seen.as_ref().is_some_and(|seen| seen.stat.same_content_hint(&file.stat))
@@ -170,6 +185,7 @@ impl Engine {
                 self.release_unwanted(Some(file.content));
                 continue;
             }
+            // The copy is of use if the file may be replaced now, or if its change was put off for lack of sound bytes.
             if self.row_at_rest(&file)?.is_some() || self.pending.is_refused(id) {
                 self.fetch_from(file.content, file.stat.size, Vec::new());
             }
@@ -179,7 +195,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Any user of the host may read alarms, so this one names no file.
+    /// The alarm about rotten files that cannot be repaired. Any user of the host may read alarms, so it names no file.
     pub(in crate::engine) fn rot_alarm(&self) -> Option<String> {
         let count = self.beyond_repair().count();
         (count > 0).then(|| {
@@ -204,6 +220,7 @@ impl Engine {
             } else if transfers.fetching.contains(content)
                 || self.clock.now_ms < self.scrubs.patient_until_ms
             {
+                // The copy is on its way, or the file may only be waiting for its change to be committed.
                 return None;
             } else {
                 "will be repaired when it is no longer in use".to_owned()
@@ -217,17 +234,33 @@ impl Engine {
     fn row_at_rest(&mut self, file: &LocalFile) -> Result<Option<Placed>, Fatal> {
         let Some(row) = self.row(file.row)? else { return Ok(None) };
         let (Some(seen), Some(base)) = (&row.seen, &row.base) else { return Ok(None) };
-        let is_at_rest = row.content() == Some(file.content)
+        // The placing would undo a change of the content that the log does not have yet.
+        let is_unedited = row.content() == Some(file.content)
             && seen.body.as_ref() == Some(&base.view.body)
-            && seen.stat.same_content_hint(&file.stat)
-            // See `closed_to_this_daemon`.
-            && seen.stat.ctime != Time::default()
-            && self.has_scanned()
-            && self.is_settled(file.row)
-            && self.scrubs.doubts.risk(file.row) != Some(WriteRisk::Writer)
-            && self.cuts.doubt_about(file.stat.ino).is_none()
-            && !self.runs_service_at(&file.path)
-            && !self.sightings.open_for_writing.contains(&file.path);
-        Ok((is_at_rest && !self.is_ignored_row(file.row, &row)?).then_some(row))
+            && seen.stat.same_content_hint(&file.stat);
+        // A change time of zero marks a file whose mode forbids reading it, so its content is only assumed.
+        if !is_unedited || seen.stat.ctime == Time::default() {
+            return Ok(None);
+        }
+        // The first scan, or the work that is pending for the row, may still show an edit.
+        if !self.has_scanned() || !self.is_settled(file.row) {
+            return Ok(None);
+        }
+        // A program or a service may have written to it without changing its times.
+        if self.scrubs.doubts.risk(file.row) == Some(WriteRisk::Writer)
+            || self.cuts.doubt_about(file.stat.ino).is_some()
+        {
+            return Ok(None);
+        }
+        // A program that has it open would go on with the old inode.
+        if self.runs_service_at(&file.path) || self.sightings.open_for_writing.contains(&file.path)
+        {
+            return Ok(None);
+        }
+        // An ignored file is this host's own, and is never replaced.
+        if self.is_ignored_row(file.row, &row)? {
+            return Ok(None);
+        }
+        Ok(Some(row))
     }
 }

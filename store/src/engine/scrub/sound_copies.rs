@@ -1,5 +1,7 @@
-//! Changes of rotten files. A file that was renamed over another one, or linked, needs its bytes for a proposal. They
-//! are taken from a sound copy in staging, and the file is repaired once its change is committed.
+//! Lets the changes of *rotten* files go on, those whose bytes the disk has corrupted.
+//!
+//! A file that was renamed over another one, or linked, needs its bytes for a proposal. Its own would spread the rot,
+//! so they are taken from a sound copy that is fetched into staging. The file is repaired once its change is committed.
 
 use pickbox_fs::Found;
 use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
@@ -24,36 +26,42 @@ impl Engine {
         row: &Placed,
     ) -> Result<Option<Blocker>, Fatal> {
         let (Some(content), Some(seen)) = (row.content(), &row.seen) else { return Ok(None) };
+        // It is not decided yet whether its bytes are rot or an edit.
         if self.scrubs.suspects.get(id).is_some_and(|suspect| suspect.expected == content) {
             return Ok(Some(Blocker::Corrupt));
         }
+        // An earlier call has offered or read the sound bytes already.
         let has_copy = self.pending.is_offered(id) || self.outbound.data.get(id, content).is_some();
         if !self.scrubs.is_rotten(id, content) || has_copy || self.take_sound_copy(id, row)? {
             return Ok(None);
         }
         self.fetch_from(content, seen.stat.size, Vec::new());
         if self.contents.transfers.has_failed(content) {
-            // It may take for ever, so no flush must wait for it.
+            // No node has sent a copy, and that may take for ever. So the change is put aside, and no flush waits for
+            // it.
             self.leave_out(id, LeftOut::Corrupt)?;
         }
         Ok(Some(Blocker::Corrupt))
     }
 
-    /// Notes a row that has kept the content of its inode, if that is large and has to be proposed for it.
+    /// Notes a row that has kept the content of its inode unread, if that is large and has to be proposed for it.
+    /// [`Self::awaited_new_name`] then holds back the deletion of the old name.
     pub(in crate::engine) fn note_new_name(&mut self, id: LocalId, row: &Placed) {
         let body = row.seen.as_ref().and_then(|seen| seen.body.as_ref());
         if let Some(content) = body.and_then(large_content)
             && row.base.as_ref().map(|base| &base.view.body) != body
         {
             if self.scrubs.new_names.len() >= ROTTEN_MAX {
+                // The list is bounded; that deletion does not wait then.
                 self.scrubs.new_names.pop_first();
             }
             self.scrubs.new_names.insert(content, id);
         }
     }
 
-    /// The new name for which a majority has to hold this body before its file is deleted. If the
-    /// file is rotten, the other nodes have the only sound copies, and their histories may have no room for them.
+    /// The row that the deletion of a file with this body has to wait for: a new name of the same inode, whose content
+    /// is not on a majority yet. If the file turns out to be rotten, the other nodes have the only sound copies. After
+    /// the deletion those would depend on their histories, which may have no room for them.
     pub(in crate::engine) fn awaited_new_name(
         &mut self,
         body: &Body,
@@ -64,11 +72,14 @@ impl Engine {
             self.scrubs.new_names.remove(&content);
             return Ok(None);
         }
+        // An offer has holders once a majority has the content. Without an offer, the file has yet to be read, judged
+        // or repaired.
         let is_on_its_way = match self.pending.offer(id) {
             Some(offer) => offer.holders.is_none(),
             None => self.pending.awaits_look(id) || self.scrubs.distrusts(id),
         };
-        // Whatever else it waits for may wait for the deletion.
+        // If the new name waits for anything but its content, that may in turn wait for the deletion, and neither would
+        // go.
         let is_blocked = self.pending.reason(id).is_some_and(|reason| {
             !matches!(
                 reason,
@@ -83,7 +94,7 @@ impl Engine {
         Ok(waits.then_some(id))
     }
 
-    /// The bytes of a rotten file can be had now: its change goes on, if it has one.
+    /// Resumes the change of a rotten file, if it was put aside for lack of sound bytes.
     pub(super) fn resume_change(&mut self, id: LocalId) -> Result<(), Fatal> {
         if let Some(path) = self.path_of_row(id)?
             && self.sightings.left_out.get(&path) == Some(LeftOut::Corrupt)

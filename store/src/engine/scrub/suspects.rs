@@ -1,4 +1,8 @@
-//! Files with unexpected bytes, until it is certain that no event of a write is still on its way from the watcher.
+//! Files with unexpected bytes, until it is certain that no event of a write is still on its way from the watcher. Only
+//! then may the bytes count as corruption (*rot*); a repair before that could undo an edit.
+//!
+//! The engine sends the watcher a numbered question, a *barrier*, which it answers after all earlier events. An answer
+//! counts for a file only if the question was asked after the file was read.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +21,7 @@ pub(super) struct RotSuspect {
     pub(super) expected: ContentId,
     /// The hash of its bytes.
     pub(super) found: ContentId,
+    /// Why the file may have been written although its times do not show it.
     pub(super) risk: Option<WriteRisk>,
     /// The answers of the watcher after which the file had changed again.
     pub(super) rounds: u32,
@@ -26,12 +31,15 @@ pub(super) struct RotSuspect {
 #[derive(Debug, Default)]
 pub(super) struct RotSuspects {
     rows: BTreeMap<LocalId, (RotSuspect, u64)>,
+    /// The number of the last question.
     asked: u64,
     /// When the watcher is asked next.
     due_ms: u64,
 }
 
 impl RotSuspects {
+    /// Adds a suspect, and makes a question due. The same finding again keeps its question, so that repeated readings
+    /// do not put off the verdict.
     pub(super) fn insert(&mut self, id: LocalId, suspect: RotSuspect) {
         if let Some((known, _)) = self.rows.get_mut(&id)
             && (known.expected, known.found) == (suspect.expected, suspect.found)
@@ -66,7 +74,7 @@ impl RotSuspects {
     /// The number of a question to the watcher, if one is due.
     pub(super) fn next_barrier(&mut self, now_ms: u64) -> Option<u64> {
         self.deadline().filter(|due_ms| *due_ms <= now_ms)?;
-        self.asked = self.asked + 1;
+        self.asked += 1;
         self.due_ms = now_ms + ASK_AGAIN_MS;
         Some(self.asked)
     }

@@ -1,4 +1,4 @@
-//! Checks and repairs that are due after some time.
+//! Timer work about *rot*, corruption by the disk: repeats repairs, and begins the checks that tell rot from an edit.
 
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
@@ -7,6 +7,8 @@ use crate::engine::state::Engine;
 const RETRY_MS: u64 = 1_000;
 
 impl Engine {
+    /// Retries the repairs of files and old versions, asks the watcher whether suspect files had a writer, and has the
+    /// worker read the large files that may have been written unseen.
     pub(in crate::engine) fn scrub_tick(&mut self) -> Result<(), Fatal> {
         if self.clock.now_ms >= self.scrubs.retry_ms && self.scrubs.has_repairs() {
             self.scrubs.retry_ms = self.clock.now_ms + RETRY_MS;

@@ -20,7 +20,7 @@ pub(in crate::engine) struct AttributeReview {
 }
 
 impl AttributeReview {
-    /// The first walk reviews what has changed since this time.
+    /// Creates a review whose first walk covers what has changed since `since`.
     pub(in crate::engine) fn new(since: Option<Time>) -> Self {
         Self { since, walk_began: None }
     }
@@ -29,13 +29,16 @@ impl AttributeReview {
         self.walk_began = Some(now);
     }
 
+    /// Moves the limit for the next walk. Only a complete walk may do so, or files that it has not reached would be
+    /// missed.
     pub(in crate::engine) fn walk_done(&mut self) {
         if let Some(began) = self.walk_began.take() {
+            // A file that changed in the tick before the walk began may have been read between two changes.
             self.since = Some(Time { secs: began.secs.saturating_sub(TICK_SECS), ..began });
         }
     }
 
-    /// Whether the attributes of a file have to be read.
+    /// Whether a walk of the whole folder is under way, and has to read the attributes of this file.
     pub(super) fn covers(&self, stat: &Stat) -> bool {
         self.walk_began.is_some() && self.since.is_some_and(|since| stat.ctime >= since)
     }

@@ -33,7 +33,7 @@ pub(in crate::engine) struct ReadAttributes {
     pub(in crate::engine) is_denied: bool,
     /// The full names of attributes that do not fit into the log.
     left_out: Vec<Vec<u8>>,
-    /// Those of all attributes that other nodes lack.
+    /// The names of all attributes that other hosts do not get. A service would lose them in a move.
     unreplicated: Vec<Vec<u8>>,
 }
 
@@ -45,13 +45,16 @@ struct RawAttributes {
     now: Stat,
 }
 
-/// Attributes of files that had changed again when they were read. A file that grows all the time always has: its
-/// attributes are known once they are the same before and after it was examined.
+/// Attributes of files that had changed again between the watcher's look and the read, by inode number.
+///
+/// That is always so for a file that grows all the time, which would never be replicated. So the read is kept: if the
+/// read after the next look gives the same attributes, they also held at that look.
 #[derive(Debug, Default)]
 pub(super) struct EarlyReads(BTreeMap<u64, (Stat, ReplicatedAttributes)>);
 
 impl EarlyReads {
     fn insert(&mut self, stat: Stat, attached: ReplicatedAttributes) {
+        // A forgotten read only costs its file one more look.
         if self.0.len() >= EARLY_READS_MAX {
             self.0.pop_first();
         }
@@ -87,14 +90,17 @@ impl From<FolderError> for AttributesUnknown {
 }
 
 /// Whether attributes that were read when a file had the metadata `now` also apply to the earlier state `examined`.
-/// An access list must not be combined with other bytes or another mode than its own. `is_known`: the attributes are
-/// those that the file had before.
+///
+/// An access list must not be combined with other bytes or another mode than its own: other hosts could open the file
+/// to users who never had access here. `is_known` says that the attributes are those that the file had before.
 fn applies_to(examined: &Stat, now: &Stat, read: &ReplicatedAttributes, is_known: bool) -> bool {
     if read.group.is_none() && !read.xattrs.has_lists() {
-        // The group bits may have been the mask of a list that was removed since.
+        // There is no list now. But group bits that have gone since may have been the mask of a list that was removed.
+        // Without that list, they would be rights of the owning group.
         return examined.mode & !now.mode & GROUP_BITS == 0;
     }
     match now.kind {
+        // A directory has no bytes, and its change time moves with each new entry.
         Kind::Directory => now.mode == examined.mode,
         _ => now.same_to_ctime(examined) || is_known,
     }
@@ -104,11 +110,13 @@ impl Engine {
     /// Reads the attributes of the inode `stat` at a name. `known` is what was last seen at that name.
     pub(in crate::engine) fn read_attributes(
         &mut self,
-        (parent, name): (LocalId, &Name),
+        parent: LocalId,
+        name: &Name,
         stat: &Stat,
         known: Option<&Seen>,
     ) -> Result<ReadAttributes, AttributesUnknown> {
         if stat.kind == Kind::Symlink {
+            // The log keeps no attributes of symlinks. A service's writer still reports those that a move would drop.
             if self.service_attributes.is_searching()
                 && let Ok(dir) = self.dir(parent)
             {
@@ -120,7 +128,7 @@ impl Engine {
         self.read_attributes_in(&dir, name, stat, known)
     }
 
-    /// The same in an open directory.
+    /// Reads the attributes of the inode `stat` at a name in an open directory. `known` is what was last seen there.
     pub(in crate::engine) fn read_attributes_in(
         &mut self,
         dir: &Dir,
@@ -134,6 +142,7 @@ impl Engine {
         }
         let (found, now) = dir.user_attributes(name, stat)?;
         let read = self.interpret_attributes(dir, RawAttributes { found, now }, stat, known)?;
+        // A service's writer warns of attributes that a move to another host would drop.
         self.note_service_attributes(dir, name, stat.kind, &read.unreplicated);
         Ok(read)
     }
@@ -142,12 +151,15 @@ impl Engine {
     fn interpret_attributes(
         &mut self,
         dir: &Dir,
-        RawAttributes { mut found, now }: RawAttributes,
+        raw: RawAttributes,
         stat: &Stat,
         known: Option<&Seen>,
     ) -> Result<ReadAttributes, AttributesUnknown> {
+        let RawAttributes { mut found, now } = raw;
         // A file that was renamed brings its own past along: that of the name belongs to another file.
         let at_name = known.filter(|known| known.stat.same_inode(stat));
+        // Finding that past costs a lookup, so it is done only if the result depends on it: for attributes that may not
+        // be read, and for access lists, whose entries are completed from the former ones.
         let needs_past =
             found.is_denied || found.kept.group.is_some() || found.lists.default.is_some();
         let renamed =
@@ -156,6 +168,7 @@ impl Engine {
         if found.is_denied
             && let Some(own) = own
         {
+            // Attributes that may not be read are not removed. Access lists need no permission, so they are read anew.
             found.kept.xattrs = own.xattrs.with_lists(&Lists::default()).0;
         }
         let known = own.or(known);
@@ -166,12 +179,15 @@ impl Engine {
         let is_known = self.sightings.early_reads.confirm(stat, &attached)
             || known.is_some_and(|known| known.has(&attached));
         if !applies_to(stat, &now, &attached, is_known) {
+            // The next look may confirm this read.
             self.sightings.early_reads.insert(now, attached);
             return Err(AttributesUnknown::Changed);
         }
-        let attached = if own.is_some() || known.is_some_and(|it| it.xattrs.has_lists()) {
+        let attached = if own.is_some() || known.is_some_and(|known| known.xattrs.has_lists()) {
+            // The log's lists may name accounts that this host lacks. Their absence on this disk is no edit.
             self.with_unknown(attached, stat, known)
         } else {
+            // A new entry has its lists from its directory, so their numbers mean the same accounts as there.
             self.with_inherited(attached, dir)
         };
         Ok(ReadAttributes {
@@ -182,8 +198,11 @@ impl Engine {
         })
     }
 
-    /// As [`Self::read_attributes_or_retry`], for something that the watcher has seen. Its word is taken for a new file
-    /// without attributes. A file with a row may have got some from the log since, within one tick of the clock.
+    /// The attributes of an entry that the watcher has seen. `None` if they are unknown; the look is then repeated.
+    ///
+    /// If the watcher found no attributes on a new file, that is believed, which saves several system calls a file. It
+    /// is not believed for a name or inode with a row: the engine may have set some from the log since, within one tick
+    /// of the clock.
     pub(super) fn attributes_of(
         &mut self,
         parent: LocalId,
@@ -201,27 +220,31 @@ impl Engine {
                 return Ok(Some(read));
             }
         }
-        self.read_attributes_or_retry((parent, name), &seen.stat, known)
+        self.read_attributes_or_retry(parent, name, &seen.stat, known)
     }
 
-    /// As [`Self::read_attributes`], for a row that is about to be updated. What could not be read is read again later.
+    /// Reads the attributes for a row that is about to be updated. `None` if they are unknown: the row must then stay
+    /// as it is, and another look is arranged.
     pub(in crate::engine) fn read_attributes_or_retry(
         &mut self,
-        (parent, name): (LocalId, &Name),
+        parent: LocalId,
+        name: &Name,
         stat: &Stat,
         known: Option<&Seen>,
     ) -> Result<Option<ReadAttributes>, Fatal> {
-        let read = match self.read_attributes((parent, name), stat, known) {
+        let read = match self.read_attributes(parent, name, stat, known) {
             Ok(read) => read,
             Err(AttributesUnknown::Changed) => {
                 return self.ask_examine(parent, name).map(|()| None);
             }
             Err(AttributesUnknown::Failed(errno)) => {
-                // The retry goes by path, which an exchange of directories above gives to another file.
+                // The retry goes by path, which an exchange of directories above gives to another file. A pending
+                // lookup is asked for again at the new path.
                 self.sightings.lookups.insert(parent, name, self.clock.now_ms);
                 return self.retry_attributes_later(parent, name, errno).map(|()| None);
             }
         };
+        // The rest of the change can be sent, but the user attributes are still owed.
         if read.is_denied {
             self.retry_attributes_later(parent, name, Errno::ACCESS)?;
         }
@@ -240,13 +263,15 @@ impl Engine {
     /// attributes meanwhile, which only the change time would show. If they cannot be read, the former `stat` stays.
     pub(in crate::engine) fn seen_again(
         &mut self,
-        at: (LocalId, &Name),
+        parent: LocalId,
+        name: &Name,
         stat: Stat,
         body: Option<Body>,
         before: &Seen,
     ) -> Result<Seen, Fatal> {
-        Ok(match self.read_attributes_or_retry(at, &stat, Some(before))? {
+        Ok(match self.read_attributes_or_retry(parent, name, &stat, Some(before))? {
             Some(read) => self.seen(stat, body, Some(before)).with(Some(read.attached)),
+            // A new body does not belong to the former `stat`, so the file counts as unread.
             None => Seen {
                 body: body.filter(|body| before.body.as_ref() == Some(body)),
                 ..before.clone()
@@ -254,6 +279,7 @@ impl Engine {
         })
     }
 
+    /// Reports a path as left out because of its attributes, and schedules another read.
     pub(in crate::engine) fn retry_attributes_later(
         &mut self,
         parent: LocalId,
@@ -263,6 +289,7 @@ impl Engine {
         let Some(path) = self.path_of_row(parent)?.map(|path| path.join(name)) else {
             return Ok(());
         };
+        // A failed listing must stay on record until a listing succeeds. The next look would clear this reason.
         if !self.sightings.left_out.waits_for_list(&path) {
             self.sightings.left_out.insert(path, LeftOut::Attributes(errno));
         }
@@ -270,7 +297,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Has the files examined again whose attributes could not be read, if that is due.
+    /// Asks the watcher to examine the files again whose attributes could not be read, if that is due.
     pub(super) fn retry_attributes(&mut self) {
         for path in self.sightings.left_out.take_retries(self.clock.now_ms) {
             self.ask_watch(WatchRequest::Examine(path));

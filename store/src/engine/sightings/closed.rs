@@ -1,9 +1,9 @@
-//! Places files in directories that are closed to their owner.
+//! Deals with directories and files whose mode shuts out their own owner. They are called *closed* here.
 //!
-//! The owner of a directory may remove his own right to write to it (mode 0555), as package caches and releases do. On
-//! the node where that was done, nothing needs to be written there any more. On the others this daemon has to place
-//! files in it, and the mode binds the daemon too unless it is root. So the directory is opened for its owner while a
-//! file is placed in it.
+//! The owner of a directory may remove their own right to write to it (mode 0555), as package caches and releases do.
+//! On the node where that was done, nothing needs to be written there any more. On the others this daemon has to place
+//! files in it, and the mode binds the daemon too unless it is root. So the directory is *opened*, which means made
+//! writable for its owner, while a file is placed in it. That temporary mode must never be replicated.
 
 use pickbox_fs::{FolderError, Found};
 use pickbox_types::name::Name;
@@ -22,7 +22,8 @@ const OWNER_CHANGES: u16 = 0o300;
 const OWNER_READS: u16 = 0o400;
 
 impl Engine {
-    /// Places a file again that a directory refused, with that directory open if this daemon may open it.
+    /// Tries again to place a file for which permission was denied, with the directories involved open meanwhile. Any
+    /// other reason to wait is returned as it is.
     pub(in crate::engine) fn place_in_closed(
         &mut self,
         id: FileId,
@@ -41,9 +42,11 @@ impl Engine {
                 opened.push((dir, closed));
             }
         }
+        // No mode of ours was the obstacle, so a second try would fail too.
         if opened.is_empty() {
             return Err(refused.into());
         }
+        // The directories are closed again also if placing fails.
         let placed = self.place_file(id);
         for (dir, closed) in opened {
             self.close_directory(dir, &closed)?;
@@ -78,7 +81,11 @@ impl Engine {
         let Ok(mut stat) = dir.stat_self() else { return Ok(None) };
         let mode = stat.mode;
         let open = stat.mode | OWNER_CHANGES;
-        if mode == open || mode != closed.stat.mode {
+        if mode == open {
+            return Ok(None);
+        }
+        // A user has changed the mode, which is not reported yet. Restoring the row's mode would undo that.
+        if mode != closed.stat.mode {
             return Ok(None);
         }
         // The row keeps the former mode as the wanted one. If this process ends before the directory is closed again,
@@ -91,6 +98,7 @@ impl Engine {
         if dir.set_own_mode(open).is_ok() {
             return Ok(Some(closed));
         }
+        // The daemon may not change the mode, so the row must not claim that it did.
         row.seen = Some(closed);
         self.set_row(id, Some(&row))?;
         Ok(None)
@@ -116,8 +124,8 @@ impl Engine {
         }
     }
 
-    /// Takes in that a file cannot be read any more because its owner closed it. Its content is unknown, but the new
-    /// mode is replicated, so that the other nodes close their copies.
+    /// Takes in that the watcher could not read a file, perhaps because its owner closed it. Its content is unknown,
+    /// but the new mode is replicated, so that the other nodes close their copies.
     pub(in crate::engine) fn closed_to_this_daemon(
         &mut self,
         parent: LocalId,
@@ -125,10 +133,11 @@ impl Engine {
     ) -> Result<(), Fatal> {
         let Some((id, mut row)) = self.row_at(parent, name)? else { return Ok(()) };
         let now = self.look(parent, name);
+        // Without a version in the log there is no content to go with the new mode, and no copy to close.
         let (Some(seen), Some(base)) = (&row.seen, &row.base) else { return Ok(()) };
         let body = &base.view.body;
         let Body::File { size, .. } = *body else { return Ok(()) };
-        let is_closed = now.is_surely(|it| it.mode & OWNER_READS == 0 && it.size == size);
+        let is_closed = now.is_surely(|now| now.mode & OWNER_READS == 0 && now.size == size);
         if self.lifecycle.suspects.contains(&base.id) && !is_closed {
             // A power outage may have damaged it, so it is not in place until a read succeeds. If its own mode forbids
             // that, none ever will, and its size has to do.
@@ -136,6 +145,7 @@ impl Engine {
             return Ok(());
         }
         let Found::Present(now) = now else { return Ok(()) };
+        // Another inode is another file, which cannot be assumed to have the log's content.
         if now.kind != Kind::File || !seen.stat.same_inode(&now) {
             return Ok(());
         }
@@ -144,7 +154,7 @@ impl Engine {
         let ctime = Time::default();
         let stat = Stat { size, mtime, ctime, ..now };
         // With an access list, the mode alone does not say what the owning group may do.
-        let Ok(read) = self.read_attributes((parent, name), &now, Some(seen)) else {
+        let Ok(read) = self.read_attributes(parent, name, &now, Some(seen)) else {
             return Ok(());
         };
         let closed = self.seen(stat, Some(body.clone()), Some(seen)).with(Some(read.attached));
@@ -156,7 +166,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Gives a directory that a user made here, and that became one of the log, only rights that both have.
+    /// Narrows the mode of a directory that a user made here and that is merged with one of the log at the same path.
+    /// Only the rights that both have remain, so the merge shows neither's files to more users.
     pub(in crate::engine) fn close_as_joined(
         &mut self,
         id: LocalId,
@@ -177,12 +188,15 @@ impl Engine {
         }
     }
 
-    /// Closes directories that a former run left open when it was killed.
+    /// Closes directories that a former run left open when it was killed. `noted` are the rows in that run's journal.
     pub(in crate::engine) fn close_left_open(&mut self, noted: &[LocalId]) -> Result<(), Fatal> {
         for id in noted {
             let Some(seen) = self.row(*id)?.and_then(|row| row.seen) else { continue };
+            // The mode that the disk had, and the mode that the row stands for.
             let shown = seen.stat.mode;
             let wanted = seen.attributes().mode;
+            // This is the row that `open_directory` writes: it notes a mode that the disk does not have (so it is not
+            // "whole"), that mode is closed, and the owner's bits on the disk are just its opened form.
             let is_left_open = seen.stat.kind == Kind::Directory
                 && !seen.is_whole()
                 && wanted & OWNER_CHANGES != OWNER_CHANGES
@@ -191,8 +205,10 @@ impl Engine {
                 continue;
             }
             let Ok(dir) = self.dir(*id) else { continue };
+            // Any other mode is a user's edit, or shows that the directory was closed in time. Only the owner's bits
+            // were opened, so only they are restored.
             if dir.stat_self().is_ok_and(|now| now.mode == shown)
-                && let Ok(stat) = dir.set_own_mode(shown & !0o700 | wanted & 0o700)
+                && let Ok(stat) = dir.set_own_mode((shown & !0o700) | (wanted & 0o700))
                 && let Some(mut row) = self.row(*id)?
             {
                 let wanted = seen.attributes();

@@ -11,9 +11,11 @@ use crate::placed::LocalId;
 const UNKNOWN: u64 = 0;
 
 impl Engine {
-    /// The current path and the row of the directory that the watcher means. The log may have renamed the directory
-    /// after the watcher looked, and given its name to another one. An edit from just before would be looked for in
-    /// that other directory, and be lost.
+    /// The current path and the row of the directory that the watcher saw at `path` with the inode number `ino`. There
+    /// is no row if the directory is not known yet.
+    ///
+    /// The engine may have renamed the directory for the log after the watcher looked, and given its name to another
+    /// one. An edit from just before would be looked for in that other directory, and be lost.
     pub(in crate::engine) fn resolve_renamed_directory(
         &self,
         path: RelPath,
@@ -21,9 +23,11 @@ impl Engine {
     ) -> Result<(RelPath, Option<LocalId>), Fatal> {
         let at_path = self.resolve_local(&path)?;
         let here = self.directory_at(at_path)?;
+        // The path is still right. The top of the folder cannot be renamed.
         if here == Some(ino) || at_path == Some(LocalId::ROOT) {
             return Ok((path, at_path));
         }
+        // The directory is known under another path. A file that has reused its inode number does not count.
         let known = self.tables()?.of_inode(ino)?;
         if let Some(id) = known
             && self.directory_at(known)? == Some(ino)
@@ -31,10 +35,11 @@ impl Engine {
         {
             return Ok((now, known));
         }
-        // A new directory may have the name, which is not reported yet. The contents of the former one are elsewhere
-        // then, and not gone.
+        // The watcher saw an unknown directory where the rows have another one: a new directory has taken the name, and
+        // is not reported yet. What it lacks must not count as deleted from the former one, which is elsewhere. Without
+        // an inode number, the path is all there is to go by.
         let is_new = here.is_some() && ino != UNKNOWN;
-        Ok((path, at_path.filter(|_| !is_new)))
+        Ok((path, if is_new { None } else { at_path }))
     }
 
     /// The inode number of the directory that a row was last seen as.

@@ -21,19 +21,32 @@
 //! Rules that were edited here are not in force before the log has them. Until then, files that they would ignore are
 //! not proposed, so that rules and files that are copied together do not race each other.
 //!
-//! `rule_files` reads the rules and `paths` says which one ignores a path. `ignored_rows` acts on single files, and
-//! `review` on all files below a directory whose rules changed.
+//! An ignored file may be a secret, which cannot be recalled once it is sent. So it stays on its host, whatever happens
+//! to the directories above it or to its ignore file. A *pin* keeps one name ignored on this host after it has lost its
+//! rule. A *home* is the former path of a moved directory: a directory that takes that path may get its ignored files.
 //!
-//! An ignored file stays on its host, whatever happens to the directories above it:
-//!
-//! - `departures` pins the files that lose their rule by a move, `rule_deletions` those whose ignore file is lost.
-//!   A pin ignores one name on this host (`pins`, `pin_upkeep`). `gaps` covers what could not be listed.
-//! - `lost_pins` withholds what may have been pinned if the pins are lost, and `undecodable` the new files below an
-//!   ignore file that cannot be decoded.
-//! - `following` and `homecoming` decide what a directory gets from the one that it replaces (`copies`, `trails`).
-//! - `leftovers` removes the files that may go with their directory.
-//!
-//! `work_names` has the built-in rule for the work files of package managers.
+//! | file | job |
+//! |---|---|
+//! | `rule_files` | reads the ignore files of the log, and stores them in the index |
+//! | `changes` | updates the rules when the log changes them |
+//! | `paths` | says which rule ignores a path |
+//! | `edited` | rules that were edited here and are not in the log yet |
+//! | `ignore_state`, `ignored_rows` | what the rules mean for a row, and for placing its file |
+//! | `review` | compares the files below a directory whose rules changed |
+//! | `untracking` | takes ignored paths out of the cluster's tree |
+//! | `last_versions` | copies their last versions into the history |
+//! | `pins`, `pin_upkeep` | pins and homes; storing and ending them |
+//! | `departures`, `departed` | pins the files that lose their rule by a move; the former paths of directories |
+//! | `gaps` | the parts of a moved directory that could not be listed |
+//! | `rule_deletions` | tells an edit of an ignore file, which releases files, from its loss |
+//! | `lost_pins` | withholds what may have been pinned, if the pins are lost |
+//! | `unreleased` | finds the pins that await the admin's decision |
+//! | `undecodable` | withholds new files below an ignore file that cannot be decoded |
+//! | `following`, `homecoming` | what a directory gets from the one that it replaces |
+//! | `copies`, `trails` | makes those copies; remembers what became of each entry |
+//! | `leftovers` | removes the files that may go with their directory |
+//! | `work_names`, `rpm_names` | the built-in rule for the work files of package managers |
+//! | `exemption` | tells the checks of the tests which rows may differ from the log |
 
 mod changes;
 mod copies;
@@ -95,7 +108,8 @@ struct RuleFile {
 /// The rules that this node knows.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct IgnoreRules {
-    /// By the identity of the ignore file; the oldest come first.
+    /// The ignore files of the log, by identity. The oldest come first, and are the ones in force if there are too
+    /// many.
     files: BTreeMap<FileId, RuleFile>,
     /// Their contents that have a row of their own in the index.
     text_rows: BTreeSet<ContentId>,
@@ -119,9 +133,13 @@ pub(in crate::engine) struct IgnoreRules {
     dormant_gone: BTreeSet<LocalId>,
     /// Whether the folder has been walked since the last rules became known.
     pub(in crate::engine) walk: Walk,
+    /// The pins and homes of this host.
     pins: Pins,
+    /// `agreed` and `here` together with the pins.
     pinned: PinnedPaths,
+    /// The former paths of directories that have moved, with the rules of that time.
     departures: Departures,
+    /// The parts of moved directories that are not searched for ignored files yet.
     gaps: Gaps,
     /// A loss of the pins, until the folder has been searched for the files that may have had one.
     loss: Option<PinLoss>,
@@ -129,9 +147,13 @@ pub(in crate::engine) struct IgnoreRules {
     unread: BTreeSet<LocalId>,
     /// Ignore files that were deleted here and that the log still has, by their rows.
     deleted: BTreeSet<LocalId>,
+    /// The records that have to leave the tree because they are ignored.
     untracking: Untracking,
+    /// The last versions of such records that are still to be copied into the history.
     last_versions: LastVersions,
+    /// What became of the ignored entries of replaced directories.
     trails: Trails,
+    /// New directories that came to their places by a rename.
     arrivals: Arrivals,
     /// When the pins are checked next.
     check_ms: Option<u64>,
@@ -164,6 +186,8 @@ impl RuleChange {
 }
 
 impl IgnoreRules {
+    /// Whether no ignore file, pin or unfinished search can ignore a path, so that callers can skip all checks. The
+    /// built-in rule for work files applies all the same.
     pub(in crate::engine) fn is_empty(&self) -> bool {
         self.files.is_empty() && !self.pins.has_names() && self.gaps.is_empty()
     }
@@ -188,7 +212,7 @@ impl IgnoreRules {
         self.is_unsent = true;
     }
 
-    /// Whether rules are in force whose content is not here yet.
+    /// Whether rules are in force whose content is not here yet. Until it is, everything below them counts as ignored.
     fn has_unknown(&self) -> bool {
         self.files.values().any(|file| file.rules.text().is_none())
     }
@@ -203,7 +227,7 @@ impl IgnoreRules {
         self.walk != Walk::Done
     }
 
-    /// Whether anything is to be tried again.
+    /// Whether each tick has something to retry: sending the rules to the watcher, or getting their content.
     pub(in crate::engine) fn waits_for_time(&self) -> bool {
         self.is_unsent || self.has_unknown()
     }

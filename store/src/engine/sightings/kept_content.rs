@@ -1,5 +1,13 @@
-//! Lets a file keep its content when it is renamed, linked or given other attributes. Reading it again would take as
-//! long as it is large, and would make an edit of any rot in it.
+//! Lets a file keep its known hash when it is renamed, linked or given other attributes.
+//!
+//! All of these give the file a new change time, as a write does. Reading it again would take as long as it is large,
+//! and would turn any *rot* (silent corruption of the disk) into an edit that spreads to all hosts. But keeping the
+//! hash of a file that was written would lose an edit. So it is kept only if the events, which the watcher passes on as
+//! a `Hint`, or the link count explain the new change time. Where a `WriteRisk` remains, the file is read later and the
+//! scrub decides between edit and rot.
+//!
+//! `Hint::has` holds if any of the given events is there. `PAIRED` is a rename within the folder, `WENT` the loss of a
+//! name, and `HOT` a file that is still open for writing.
 
 use pickbox_fs::Found;
 use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
@@ -41,14 +49,17 @@ impl Engine {
         hint: Hint,
     ) -> Result<Option<KeptContent>, Fatal> {
         let kept = self.content_to_keep(&found.stat, occupant, hint)?;
+        // What was remembered about the inode's former names serves only one look.
         self.sightings.renamed_away.remove(&found.stat);
         let Some(kept) = kept else { return Ok(None) };
         let read = found.data.as_ref().map(|(content, _)| *content);
+        // Bytes with another hash may be rot, and must not be sent. `content_was_kept` judges them.
         found.data.take_if(|(content, _)| *content != kept.content);
         found.body = Some(Body::File { size: found.stat.size, content: kept.content });
         Ok(Some(KeptContent { found: read, ..kept }))
     }
 
+    /// The content that a file can keep without being read. `None` if the look is to be taken as it is.
     fn content_to_keep(
         &mut self,
         now: &Stat,
@@ -61,14 +72,19 @@ impl Engine {
         if let Some(content) = self.content_of_newly_linked(now, occupant, hint)? {
             return Ok(Some(KeptContent { content, risk: None, found: None }));
         }
+        // The rest relies on having all events of the file. Until the first scan ends, it may have been written while
+        // the daemon was stopped.
         if now.kind != Kind::File || !excludes_writes(hint) || !self.has_scanned() {
             return Ok(None);
         }
         let own = occupant.filter(|(_, row)| has_inode(row, now));
+        // Nothing has changed, so there is nothing to explain.
         if own.and_then(|(_, row)| row.seen.as_ref()).is_some_and(|seen| is_unchanged(seen, now)) {
             return Ok(None);
         }
         let other = self.other_row_with(now, own.map(|(id, _)| *id))?;
+        // The last known state of the inode: from the row at this name, from the row of a former name or hard link, or
+        // from the memory of a row that has lost the file already.
         let (known, doubt) = match own.or(other.as_ref()) {
             // The content of a database includes its write-ahead log, which stays at the old name.
             Some((id, _)) if own.is_none() && self.databases.has(*id) => return Ok(None),
@@ -76,10 +92,16 @@ impl Engine {
             None => (self.sightings.renamed_away.get(now), None),
         };
         let Some((before, content)) = known else { return Ok(None) };
-        // A change through another name was taken in there, or was the repair of that name.
         let elsewhere = other.and_then(|(id, row)| self.certain_content(id, &row));
+        // A change through another name was taken in there, or was the repair of that name.
+        let is_known_by_other_name = elsewhere.is_some_and(|(other_stat, other_content)| {
+            other_stat.same_to_ctime(now) && other_content == content
+        });
+        // Besides an event at this name, three things let a file with the same size and modification time keep its
+        // content: another name vouches for it, it has only lost names that were watched, or it is known to be damaged
+        // and a read would fail anyway.
         let is_known = before.same_content_hint(now)
-            && (elsewhere.is_some_and(|it| it.0.same_to_ctime(now) && it.1 == content)
+            && (is_known_by_other_name
                 || self.sightings.renamed_away.explains_lost_names(&before, now)
                 || self.is_known_unreadable(now));
         let risk = remaining_risk(&before, now, hint).max(doubt);
@@ -97,15 +119,20 @@ impl Engine {
         let Some((id, row)) = occupant else { return Ok(None) };
         let Some((before, content)) = self.certain_content(*id, row) else { return Ok(None) };
         let events = Hint::WROTE.with(Hint::HOT).with(Hint::CREATED).with(Hint::MOVED_HERE);
-        if !now.is_newly_linked(&before)
-            || hint.has(events)
-            || self.scrubs.doubts.risk(*id).is_some()
-            || self.databases.has(*id)
-            || self.lifecycle.outage.is_some()
-        {
+        // With one of these events, more has happened at this name than a link elsewhere.
+        if !now.is_newly_linked(&before) || hint.has(events) {
             return Ok(None);
         }
-        // A new name in the folder has its own event, and what was found there holds for this name too.
+        // The row's hash may be outdated although size and modification time are the same: a write is suspected
+        // already, a database has commits in its write-ahead log, or a power outage has damaged the file.
+        let may_be_outdated = self.scrubs.doubts.risk(*id).is_some()
+            || self.databases.has(*id)
+            || self.lifecycle.outage.is_some();
+        if may_be_outdated {
+            return Ok(None);
+        }
+        // A new name in the folder has its own events, which may have been of a write. So that name must be in the log
+        // with the same content, and be in no doubt.
         if let Some((other, row)) = self.other_row_with(now, Some(*id))?
             && (row.base.is_none()
                 || row.content() != Some(content)
@@ -118,8 +145,9 @@ impl Engine {
         Ok(Some(content))
     }
 
-    /// Whether a small file that is ahead of the log has the same bytes, although its change time is new: it lost a hard
-    /// link, for example. While the watcher read it again, later changes would overtake it (P10).
+    /// Whether a small file that waits to be sent has the same bytes, although its change time is new: it lost a hard
+    /// link, for example. The engine reads it here, because later changes would overtake it while the watcher did. A
+    /// database is left out, since the bytes of its main file are not all of its content.
     pub(super) fn still_has_unsent_content(
         &mut self,
         id: LocalId,
@@ -136,12 +164,16 @@ impl Engine {
 
     /// The content of a file that counted as deleted and has not changed: a directory above it was renamed unwatched.
     fn content_while_gone(&self, now: &Stat, hint: Hint) -> Result<Option<ContentId>, Fatal> {
+        // The change time is stored only if the file had the content of its base when it vanished.
         let gone = self.deletions.held.gone.get(&now.ino);
         if gone.is_none_or(|(_, _, ctime)| *ctime != Some(now.ctime))
             || hint.has(Hint::WROTE.with(Hint::HOT))
-            // The first scan reads files again that may have changed within one tick.
-            || self.has_scanned() && !shows_writes(now) && !is_long_unchanged(&self.disk.folder, now)
         {
+            return Ok(None);
+        }
+        // A second write within one tick of the clock leaves the times as they are, and its event may still come. The
+        // first scan needs no such caution: it reads those files again anyway.
+        if self.has_scanned() && !shows_writes(now) && !is_long_unchanged(&self.disk.folder, now) {
             return Ok(None);
         }
         let base = self.gone_as(now)?.and_then(|(_, row)| row.base);
@@ -153,7 +185,8 @@ impl Engine {
         }))
     }
 
-    /// Notes that a name of a file was deleted while no program wrote to it, if the file has another row.
+    /// Notes that one of several hard links was deleted while no program wrote to it. That explains the new change time
+    /// and the lower link count at the other names, which get no event.
     pub(super) fn note_lost_name(
         &mut self,
         parent: LocalId,
@@ -166,6 +199,7 @@ impl Engine {
             && let Some((id, row)) = self.row_at(parent, name)?
             && let Some((stat, _)) = self.certain_content(id, &row)
             && self.scrubs.doubts.risk(id) != Some(WriteRisk::Writer)
+            // The row's link count may be from before the other name was made.
             && (stat.nlink > 1 || self.other_row_with(&stat, Some(id))?.is_some())
         {
             self.sightings.renamed_away.lose_name(&stat);
@@ -183,6 +217,7 @@ impl Engine {
             return Ok(None);
         };
         let Some(row) = self.row(id)?.filter(|row| has_inode(row, stat)) else { return Ok(None) };
+        // Only a name whose events are taken in can vouch for the file.
         let is_watched = row.parent != LocalId::QUARANTINE && !self.is_ignored_row(id, &row)?;
         Ok(is_watched.then_some((id, row)))
     }
@@ -193,26 +228,32 @@ impl Engine {
         id: LocalId,
         row: &Placed,
     ) -> Option<(Stat, ContentId)> {
-        // See `closed_to_this_daemon` for the time.
+        // A change time of zero marks a file that could not be read, and whose content is only assumed. A racy file
+        // changed just before the last stop, so a second write may hide behind its times.
         let seen = row.seen.as_ref().filter(|seen| {
             seen.stat.ctime != Time::default() && !self.lifecycle.racy.has(id, seen)
         })?;
         Some((seen.stat, row.content()?))
     }
 
-    /// The row at a name has taken in what [`Self::keep_content`] gave it.
+    /// Follows up on [`Self::keep_content`] once the row at the name is updated, unless that row has another content.
     pub(super) fn content_was_kept(
         &mut self,
         parent: LocalId,
         name: &Name,
-        KeptContent { content, risk, found }: KeptContent,
+        kept: KeptContent,
     ) -> Result<(), Fatal> {
+        let KeptContent { content, risk, found } = kept;
         let row = self.row_at(parent, name)?.filter(|(_, row)| row.content() == Some(content));
         let Some((id, row)) = row else { return Ok(()) };
         let Some(stat) = row.seen.as_ref().map(|seen| seen.stat) else { return Ok(()) };
+        // The next start would otherwise read the file because of its recent change time.
         self.lifecycle.explained.insert(id, &stat);
+        // If this unread file is rotten, other nodes have the only sound copies, under its old name. So the deletion of
+        // that name waits until a majority holds the content for the new one.
         self.note_new_name(id, &row);
-        // A new link goes out at once like any large file, so that later changes do not overtake it.
+        // A large file is normally offered to the other nodes when it is read. This new link is not read, so it is
+        // offered here, and later changes do not overtake it.
         if row.base.is_none()
             && stat.size > INLINE_BYTES_MAX
             && self.pending.is_queued(id)
@@ -224,7 +265,8 @@ impl Engine {
         self.test_kept_content(id, &row, found, risk)
     }
 
-    /// Remembers the content of a file that was renamed, before its row takes another file or none.
+    /// Remembers the content of a file that was renamed within the folder, before its row takes another file or none. A
+    /// file that may have been written is not remembered, nor a database, whose write-ahead log stays at the old name.
     pub(super) fn note_renamed_away(
         &mut self,
         parent: LocalId,
@@ -244,7 +286,8 @@ impl Engine {
         Ok(())
     }
 
-    /// A look is discarded. If only its hint tells of a write, the file must not keep its content.
+    /// Call it when a look is dropped. If only its hint told of a write, and size and modification time are as before,
+    /// the next look would let the file keep its hash and the edit would be lost. So the file is read anew.
     pub(super) fn look_is_discarded(
         &mut self,
         occupant: Option<&(LocalId, Placed)>,
@@ -276,11 +319,13 @@ impl Engine {
         let known = occupant.as_ref().and_then(|(id, row)| self.certain_content(*id, row));
         let is_as_known = known.is_some_and(|(known, _)| known.same_to_ctime(&stat))
             && !hint.has(Hint::WROTE.with(Hint::HOT));
+        // It may hold an edit, which a repair from another host would overwrite.
         if !is_as_known && self.content_to_keep(&stat, occupant.as_ref(), hint)?.is_none() {
             return Ok(false);
         }
         self.appeared(parent, name, ObservedEntry::unread(stat), hint)?;
         let Some((id, row)) = self.row_at(parent, name)? else { return Ok(false) };
+        // The error may have been a passing one, so the engine tries the read itself.
         Ok(self.hash_small(&row) == Some(UNREADABLE)
             && self.suspect_rot(id, &row, UNREADABLE, None)?)
     }

@@ -1,4 +1,7 @@
-//! Paths of the folder that are not replicated, and why.
+//! Paths of the folder that are not replicated, and why. `pickbox status` lists them.
+//!
+//! A path stays in the list until the watcher reports it again, or until it is known to be gone. The list goes by path,
+//! because many of these entries have no row. So it has to follow the renames of directories.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,8 +11,9 @@ use pickbox_types::name::{Name, RelPath};
 use pickbox_types::op::Refusal;
 use rustix::io::Errno;
 
-/// The first and the longest pause before attributes that could not be read are read again.
+/// The first pause before attributes that could not be read are read again.
 const RETRY_MS_MIN: u64 = 500;
+/// The longest such pause.
 const RETRY_MS_MAX: u64 = 30_000;
 /// Files whose attributes are read again in one go. The full scan reaches any others.
 const RETRIES_MAX: usize = 4_096;
@@ -19,9 +23,9 @@ const RETRIES_MAX: usize = 4_096;
 pub(in crate::engine) enum LeftOut {
     /// It is no file, directory or symlink.
     Special,
-    /// It is the root of another file system or subvolume, by its own stat.
+    /// Its `stat` shows that it is the root of another file system or subvolume. A later look can end that.
     Beyond,
-    /// The same, by the error of an attempt to open it.
+    /// An attempt to open it failed because it is a mount point or subvolume. It stays until a listing succeeds.
     Mounted,
     /// It cannot be read.
     Unreadable(Errno),
@@ -31,11 +35,11 @@ pub(in crate::engine) enum LeftOut {
     Unlisted(Errno),
     /// Its path is longer than the log takes.
     TooLong,
-    /// It is an ignore file over the size limit.
+    /// It is an ignore file over the size limit. Rules must fit into a log entry to be in force wherever it is applied.
     LongRules,
-    /// It is a new file below an ignore file that cannot be decoded.
+    /// It is a new file below an ignore file that cannot be decoded, and that may be meant to keep it secret.
     UndecodableRules,
-    /// It is rotten, and its change needs a sound copy that no node has delivered.
+    /// Its bytes are corrupt on this disk, and its change needs a sound copy that no node has delivered.
     Corrupt,
     /// The log refused it.
     Refused(Refusal),
@@ -111,8 +115,9 @@ impl AllLeftOut {
         self.moved(path, None);
     }
 
-    /// Removes a path that was looked at. If it is a directory that could not be listed, it stays until a list
-    /// succeeds: the look may be an old one.
+    /// Removes a path that the watcher has reported; the caller adds it again if the problem remains. A directory that
+    /// could not be listed stays until a listing succeeds: a look says nothing about its entries, and may be an old
+    /// one.
     pub(in crate::engine) fn looked_at(&mut self, path: &RelPath) {
         if !self.waits_for_list(path) {
             self.paths.remove(path);
@@ -129,7 +134,8 @@ impl AllLeftOut {
         matches!(self.paths.get(path), Some(LeftOut::Attributes(_)))
     }
 
-    /// Makes sure that attributes which could not be read are read again.
+    /// Makes sure that attributes which could not be read are read again. A running timer stays, so that further
+    /// failures neither put the retry off nor shorten the pause.
     pub(super) fn schedule_retry(&mut self, now_ms: u64) {
         self.retry.get_or_insert((now_ms + RETRY_MS_MIN, RETRY_MS_MIN));
     }
@@ -139,14 +145,21 @@ impl AllLeftOut {
         self.retry.map(|(due_ms, _)| due_ms)
     }
 
-    /// The paths whose attributes are to be read again now. The pause doubles while there are any.
+    /// The paths whose attributes are to be read again now. The pause doubles while there are any, so that a lasting
+    /// error costs little.
+    ///
+    /// Only attributes are retried here, because the engine reads them itself. The watcher's look had succeeded, so the
+    /// watcher sees no reason to come back, and the change that it reported would stay unsent. The watcher retries its
+    /// own failed looks and listings, and the other reasons do not pass with time.
     pub(super) fn take_retries(&mut self, now_ms: u64) -> Vec<RelPath> {
         let Some((_, pause_ms)) = self.retry.filter(|(due_ms, _)| *due_ms <= now_ms) else {
             return Vec::new();
         };
-        let due = self.paths.iter().filter(|(_, why)| matches!(why, LeftOut::Attributes(_)));
-        let due: Vec<_> = due.map(|(path, _)| path.clone()).take(RETRIES_MAX).collect();
+        let failed = self.paths.iter().filter(|(_, why)| matches!(why, LeftOut::Attributes(_)));
+        let due: Vec<_> = failed.map(|(path, _)| path.clone()).take(RETRIES_MAX).collect();
         let pause_ms = RETRY_MS_MAX.min(2 * pause_ms);
+        // The paths stay in the list until they are looked at. With none left, the next failure starts at the shortest
+        // pause.
         self.retry = (!due.is_empty()).then_some((now_ms + pause_ms, pause_ms));
         due
     }
@@ -156,7 +169,8 @@ impl AllLeftOut {
         self.paths.retain(|path, why| keeps(path, matches!(why, LeftOut::Unlisted(_))));
     }
 
-    /// Moves the paths below a directory that was renamed, or removes them if it is gone. Returns the new paths.
+    /// Moves the paths below a directory that was renamed, or removes them if it is gone (`to` is `None`). Returns the
+    /// new paths. An entry for `from` itself stays: it is about whatever has that name now.
     pub(in crate::engine) fn moved(
         &mut self,
         from: &RelPath,
@@ -183,6 +197,7 @@ impl AllLeftOut {
     /// Whether a path is left out, or something below it.
     pub(in crate::engine) fn is_at_or_below(&self, path: &RelPath) -> bool {
         let from = self.paths.range(path..).map(|(path, _)| path);
+        // Paths are sorted by their bytes, so `a.txt` lies between `a` and `a/b`. The prefix only bounds the search.
         let mut alike = from.take_while(|found| found.as_bytes().starts_with(path.as_bytes()));
         alike.any(|found| found.is_within(path))
     }
@@ -208,7 +223,8 @@ impl AllLeftOut {
     }
 }
 
-/// Does the same as [`AllLeftOut::moved`] for a set of paths.
+/// Moves the paths of a set that lie below a renamed directory, or removes them if it is gone (`to` is `None`). Returns
+/// the new paths.
 pub(in crate::engine) fn moved_below(
     paths: &mut BTreeSet<RelPath>,
     from: &RelPath,
@@ -217,14 +233,20 @@ pub(in crate::engine) fn moved_below(
     let mut moved = Vec::new();
     for path in paths_below(paths.range(from..), from) {
         paths.remove(&path);
-        moved.extend(to.and_then(|to| path.rebased(from, to)));
+        if let Some(new_path) = to.and_then(|to| path.rebased(from, to)) {
+            moved.push(new_path);
+        }
     }
     paths.extend(moved.iter().cloned());
     moved
 }
 
-/// The paths below `from`, out of sorted paths that begin at `from`.
+/// The paths strictly below `from`, out of sorted paths that begin at `from`.
+///
+/// `from` itself is left out, because another entry may have that name by now, such as an unreadable file that has
+/// replaced the directory. Its problem must not move or end with the directory's contents.
 fn paths_below<'a>(paths: impl Iterator<Item = &'a RelPath>, from: &RelPath) -> Vec<RelPath> {
+    // The prefix bounds the search, but `a.txt` has the prefix `a` too.
     let alike = paths.take_while(|path| path.as_bytes().starts_with(from.as_bytes()));
     alike.filter(|path| *path != from && path.is_within(from)).cloned().collect()
 }

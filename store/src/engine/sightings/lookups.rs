@@ -12,18 +12,20 @@ use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
 
 impl Engine {
-    /// Has the watcher look at a name in a directory.
+    /// Asks the watcher to look at a name in a directory, and notes the request as pending until the name is reported.
     pub(in crate::engine) fn ask_examine(
         &mut self,
         parent: LocalId,
         name: &Name,
     ) -> Result<(), Fatal> {
-        // No answer comes from a directory with cuts.
-        let path = self.path_of_row(parent)?.map(|it| it.join(name));
-        let is_cut = path.as_ref().is_some_and(|it| self.cuts.covers(it));
+        let path = self.path_of_row(parent)?.map(|directory| directory.join(name));
+        // A request that no answer ends would stay pending for ever. Changes in a service's directory are taken by cuts
+        // instead of sightings, and sightings in quarantine end no request.
+        let is_cut = path.as_ref().is_some_and(|path| self.cuts.covers(path));
         if parent != LocalId::QUARANTINE && !is_cut {
             self.sightings.lookups.insert(parent, name, self.clock.now_ms);
         }
+        // One walk of the folder answers them all, and bounds the memory.
         if self.sightings.lookups.clear_if_too_many() {
             self.ask_watch(WatchRequest::Rescan(RelPath::root()));
             return Ok(());
@@ -34,7 +36,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Has the watcher look at a name because of which a file cannot be placed. Placing is retried often, so a request
+    /// Asks the watcher for a name because of which a file cannot be placed. Placing is retried often, so a request
     /// that is pending is not repeated: a busy watcher gets less to do, not more.
     pub(in crate::engine) fn ask_while_waiting(
         &mut self,
@@ -47,18 +49,23 @@ impl Engine {
         Ok(())
     }
 
-    /// Has the watcher look at a directory that was missing when it looked at an entry. One answer serves all entries.
-    /// A request for each, and again for each directory above, would keep the watcher from reporting the rename.
+    /// Asks the watcher to look at a directory that was missing when it looked at an entry. One answer serves all
+    /// entries. A request for each, and again for each directory above, would keep the watcher from reporting the
+    /// rename.
     pub(super) fn ask_for_missed(&mut self, directory: RelPath) {
         let missed = &mut self.sightings.missed_directory;
         let now_ms = self.clock.now_ms;
-        if missed.as_ref().is_none_or(|(asked, ms)| *asked != directory || ms + LOOK_MS <= now_ms) {
+        // The request is repeated after a while, because a busy watcher may not have taken it.
+        let is_asked = missed
+            .as_ref()
+            .is_some_and(|(asked, asked_ms)| *asked == directory && now_ms < asked_ms + LOOK_MS);
+        if !is_asked {
             *missed = Some((directory.clone(), now_ms));
             self.ask_watch(WatchRequest::Examine(directory));
         }
     }
 
-    /// Has the watcher walk a directory.
+    /// Asks the watcher to walk a directory.
     pub(in crate::engine) fn ask_rescan(&mut self, directory: LocalId) -> Result<(), Fatal> {
         if let Some(path) = self.path_of_row(directory)? {
             self.ask_watch(WatchRequest::Rescan(path));
@@ -77,6 +84,8 @@ impl Engine {
         {
             return Ok(());
         }
+        // All are asked for again, not only those below the directory. Names in a directory that has no row any more
+        // are dropped; the top of the folder needs no row.
         for (parent, name) in std::mem::take(&mut self.sightings.lookups).into_names() {
             if self.row(parent)?.is_some() || parent == LocalId::ROOT {
                 self.ask_examine(parent, &name)?;

@@ -1,11 +1,24 @@
 //! Sightings: what the watcher saw in the folder, and what it is asked to look at.
 //!
-//! - `observe` takes in what the watcher reports, `appeared` finds the row that it is about: a new file, a changed one,
-//!   or one that was renamed. `attributes` reads its user attributes and access lists, and `kept_content` decides
-//!   whether it has to be read again.
-//! - `settle` compares a row with the log and queues it: to be proposed, or to be placed.
-//! - [`ignoring`] has the rules of `.pickboxignore`, [`left_out`] the paths that are not replicated.
-//! - `lookups` asks the watcher to look again.
+//! A sighting is not an event. It says what was at a path at some moment, and may be outdated when it arrives.
+//!
+//! | file | job |
+//! |---|---|
+//! | `observe` | takes in the watcher's looks, walks and listings |
+//! | `former_paths` | finds the directory that a sighting means after a rename |
+//! | `observed_entry` | a file, symlink or directory as it was seen |
+//! | `appeared` | finds and updates its row: a new file, a changed one, or a renamed one |
+//! | `attributes` | reads its user attributes and access lists |
+//! | `attribute_review` | which attributes a walk reads although the change time is the same |
+//! | `kept_content` | lets a file keep its hash after a rename, a link or a `chmod` |
+//! | `renamed_away` | the hashes of files whose old names were examined before their new ones |
+//! | `settle` | compares a row with the log and queues it: to be proposed, or to be placed |
+//! | `closed` | directories and files whose mode shuts out their owner |
+//! | [`ignoring`] | the rules of `.pickboxignore` |
+//! | [`left_out`] | the paths that cannot be replicated |
+//! | `lookups`, `pending_lookups` | asks the watcher to look again, and remembers what is unanswered |
+//! | `owed_walk` | the progress of a walk that something waits for |
+//! | `tick` | the timers |
 
 mod appeared;
 pub(super) mod attribute_review;
@@ -45,10 +58,13 @@ pub(super) const LOOK_MS: u64 = 2_000;
 /// What the watcher reported, and what it is asked for.
 #[derive(Debug, Default)]
 pub(super) struct Sightings {
-    /// Directories whose contents must be listed again, by inode and birth time.
+    /// Directories whose contents must be listed again, by inode and birth time. The rows of their contents were
+    /// dropped or never made, and the watcher does not list a directory again just because it was renamed.
     pub(super) given_up: BTreeSet<(u64, Time)>,
+    /// The names that the watcher was asked to look at and has not reported yet.
     pub(super) lookups: PendingLookups,
-    /// Directories that a walk has missed, and may still find under another name.
+    /// Directories that a walk has missed, and may still find under another name. They count as deleted only when it
+    /// ends.
     missed_by_walk: BTreeSet<(LocalId, Name)>,
     /// The directory that was last asked for because an entry's look did not find it, and when. The answer ends that.
     missed_directory: Option<(RelPath, u64)>,
@@ -58,13 +74,16 @@ pub(super) struct Sightings {
     /// is proposed.
     pub(super) renamed: BTreeSet<LocalId>,
 
-    /// The large file that is taken in right now, if no program writes to it, or has done so for too long to wait for.
-    /// With the hint of the look.
+    /// The large file that is being taken in right now, with the hint of the look. It is set only if the watcher found
+    /// the file ready to be read: no program writes to it, or one has done so for too long to wait for.
     unwritten: Option<(Stat, Hint)>,
+    /// Attributes that were read too late for one look, and that the next may confirm.
     early_reads: attributes::EarlyReads,
+    /// Which attributes the current walk reads although the change time is known.
     pub(super) review: attribute_review::AttributeReview,
     renamed_away: RenamedAway,
     pub(super) left_out: AllLeftOut,
+    /// The files that were not read at their last look, because a program had them open for writing.
     pub(super) open_for_writing: BTreeSet<RelPath>,
     pub(super) ignoring: IgnoreRules,
 }

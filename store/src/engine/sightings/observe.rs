@@ -1,4 +1,9 @@
 //! Takes in what the watcher reports: looks at single paths, walks, and lists of directories.
+//!
+//! A report may be older than what the engine has done since, and its path may lead elsewhere by now. So where a report
+//! would delete or forget something, the disk is checked again, or the watcher is asked for another look. A `Hint`
+//! lists the events because of which the watcher looked. `left_out` has the paths that could not be replicated, for
+//! `status`.
 
 use pickbox_fs::{Found, ListedEntry};
 use pickbox_types::name::{Name, RelPath};
@@ -27,15 +32,18 @@ impl Engine {
         if place != observation::Place::Folder {
             return self.observe_quarantine(&name);
         }
+        // If this directory was asked for, here is the answer, and it may be asked for again.
         self.sightings.missed_directory.take_if(|(asked, _)| *asked == path);
         let (directory, known) = self.resolve_renamed_directory(directory, dir_ino)?;
         let path = directory.join(&name);
         if self.is_to_be_ignored(&path, &seen)? {
+            // A rule such as `*-wal` must not hide the commits of a database that is replicated.
             self.saw_ignored_side_file(known, &name, hint)?;
             return self.saw_ignored(&path);
         }
         let is_retry = self.sightings.left_out.waits_for_attributes(&path);
-        // The look that failed may have been of a write.
+        // An earlier look was dropped because the attributes could not be read, and its events with it. They may have
+        // been of a write or of changed attributes.
         let hint = if is_retry { hint.with(Hint::ATTRIBUTES).with(Hint::INCOMPLETE) } else { hint };
         if let observation::Seen::Directory(_) = seen
             && let Some(LeftOut::Unreadable(_)) = self.sightings.left_out.get(&path)
@@ -43,13 +51,21 @@ impl Engine {
             // The look that failed may have been of a rename. The watcher lists no directory again for that.
             self.ask_watch(WatchRequest::Rescan(path.clone()));
         }
+        // The steps below note these two again if they still hold.
         self.sightings.left_out.looked_at(&path);
         self.sightings.open_for_writing.remove(&path);
+        // If this is git's index, it is read: it tells a checkout from a mass deletion.
         self.saw_index(&path);
-        if let Some(known) = known.filter(|_| seen != observation::Seen::ParentGone) {
+        // A look that missed the directory says nothing about the name, so a request for that name stays pending.
+        if seen != observation::Seen::ParentGone
+            && let Some(known) = known
+        {
             self.sightings.lookups.remove(known, &name);
+            // In a service's directory, a file that reuses a deleted one's name is a new file, and no overwrite.
             self.note_deletion(known, &name, hint)?;
         }
+        // SQLite's journals and write-ahead logs get no rows: they count as part of their database. One that has gone
+        // may have been all that kept a deleted directory on this disk.
         if let Some(known) = known
             && self.saw_side_file(known, &name, hint)?
         {
@@ -72,6 +88,8 @@ impl Engine {
         seen: observation::Seen,
         hint: Hint,
     ) -> Result<(), Fatal> {
+        // A small database that is in use is treated as a large file, because the bytes that the watcher read may be
+        // torn.
         let found = match self.saw_database(parent, name, seen, hint)? {
             observation::Seen::Gone | observation::Seen::ParentGone => return Ok(()),
             // The look is older than the loss of its directory. No later report would remove the path.
@@ -82,6 +100,7 @@ impl Engine {
             }
             observation::Seen::Busy(_) => {
                 if let Some((id, _)) = self.row_at(parent, name)? {
+                    // Later changes stop waiting for this file, which may stay open for any time.
                     self.order.offer_over(id);
                 }
                 self.sightings.open_for_writing.insert(path);
@@ -91,17 +110,22 @@ impl Engine {
                 return self.saw_special(parent, name, path, &stat);
             }
             observation::Seen::Unreadable(errno) => {
+                // A bad sector in a file that nobody wrote to is repaired from another host.
                 if is_damage(errno) && self.saw_damaged(parent, name, hint)? {
                     return Ok(());
                 }
+                // A failed listing must stay on record until a listing succeeds.
                 if !self.sightings.left_out.waits_for_list(&path) {
                     self.sightings.left_out.insert(path, LeftOut::of(errno));
                 }
+                // If a `chmod` made it unreadable, that mode is still replicated.
                 return self.closed_to_this_daemon(parent, name);
             }
             observation::Seen::Directory(stat) => {
                 self.saw_directory_time(parent, name, &stat, hint)?;
                 let found = ObservedEntry::new(stat, Some(Body::Directory), None);
+                // The watcher lists a directory that is new or that a walk has found. Any other may have been renamed,
+                // and the rows may lack its contents.
                 let is_listed = hint.has(Hint::CREATED) || hint.has(Hint::SCANNED);
                 if !is_listed || hint.has(Hint::MOVED_HERE) {
                     return self.directory_arrived(parent, name, found, path, hint);
@@ -117,6 +141,7 @@ impl Engine {
                 ObservedEntry { is_bare, ..found }
             }
             observation::Seen::Large(stat) => {
+                // This tells `settle` that the watcher has just checked for writers, so it can read the file at once.
                 self.sightings.unwritten = Some((stat, hint));
                 let found = ObservedEntry::unread(stat);
                 let done = self.appeared(parent, name, found, hint);
@@ -128,7 +153,8 @@ impl Engine {
         self.appeared(parent, name, found, hint)
     }
 
-    /// Discards the snapshot of an open file that `open=skip` covers. The watcher took it before it had the rule.
+    /// Turns the snapshot of a file that is still open for writing (`Hint::HOT`) into "busy" if the rule `open=skip`
+    /// covers it. The watcher took the snapshot before it had the rule.
     fn without_skipped(
         &self,
         path: &RelPath,
@@ -162,12 +188,15 @@ impl Engine {
                 self.row_at(parent, name)?.filter(|(_, row)| row.seen.is_some())
         {
             // For a mount point, the directory lists the kind of the hidden entry.
-            let is_it = |it: &ListedEntry| it.name == *name && it.kind == Some(Kind::Special);
+            let is_it =
+                |entry: &ListedEntry| entry.name == *name && entry.kind == Some(Kind::Special);
             match self.entries_of(parent) {
                 Found::Present(all) if all.iter().any(is_it) => {
+                    // A replaced directory may turn up under another name, and must be listed again then.
                     self.give_up(id)?;
                     self.vanished(id)?;
                 }
+                // It may be a mount, so a failed listing must not delete the file on the other hosts.
                 Found::Unknown(_) => self.await_look(id, &row, self.clock.now_ms + LOOK_MS)?,
                 Found::Present(_) | Found::Absent => {}
             }
@@ -193,14 +222,20 @@ impl Engine {
                 // A list that failed before the directory was renamed may be reported after the rename.
                 self.forget_if_absent(parent, &name, path)?;
             }
+            // A single deletion may be the first half of `rm current; ln -s NEW current`. The name must not be missing
+            // on the other hosts in between.
             if hint.has(Hint::LONE) && self.awaits_successor(parent, &name)? {
                 return Ok(());
             }
+            // After a power outage, a missing file is restored, unless an event shows that a user deleted it.
             self.note_deleted_in_scan(parent, &name, hint)?;
+            // These two let the file keep its hash at its new name, or at its other hard links.
             self.note_renamed_away(parent, &name, hint)?;
             self.note_lost_name(parent, &name, hint)?;
             return self.gone_at(parent, &name);
         }
+        // The watcher did not find the directory. Its contents are gone only if the rows agree. Otherwise it may have
+        // been renamed, and the look at the directory itself decides.
         if self.is_no_directory(parent)? {
             self.sightings.left_out.remove(path);
             return self.children_vanish(parent);
@@ -215,8 +250,8 @@ impl Engine {
         Ok((!self.is_no_directory(row)?).then_some(row))
     }
 
-    /// Has the topmost unknown directory of a path walked, because something was seen in a directory that is not known
-    /// here or has lost its name.
+    /// Asks for a walk of the topmost unknown directory of a path, because something was seen in a directory that has
+    /// no row or has lost its name. A walk of the whole folder would cost too much.
     fn look_above(&mut self, directory: &RelPath) -> Result<(), Fatal> {
         let mut at = directory.clone();
         while let Some((parent, _)) = at.split() {
@@ -253,6 +288,7 @@ impl Engine {
         if self.ignored_here(directory, true)?.is_some() {
             return Ok(());
         }
+        // If this is a git repository that is not known yet, its index is read.
         self.passed_by(directory, &looks);
         let Some(parent) = self.directory_seen(known)? else { return self.look_above(directory) };
         let changed =
@@ -268,7 +304,9 @@ impl Engine {
         Ok(())
     }
 
-    /// Whether a file is as its row says, and its row is settled.
+    /// Whether a walk can pass over a file: it is as its row says, and no work is pending for the row. Equal times are
+    /// not enough for a file that changed just before the last stop (`racy`) or since the last walk began (`review`): a
+    /// second change within one tick of the clock would not show.
     fn stands_as_agreed(&self, id: LocalId, seen: &Seen, stat: &Stat) -> bool {
         seen.body.is_some()
             && is_unchanged(seen, stat)
@@ -277,7 +315,8 @@ impl Engine {
             && self.is_settled(id)
     }
 
-    /// Whether a file could not be read, or was open for writing, when it was seen last.
+    /// Whether a file could not be read, or was open for writing, when it was seen last. A walk must take it in even if
+    /// it is unchanged, since only a look ends those reports.
     fn is_known_trouble(&self, directory: &RelPath, name: &Name) -> bool {
         if self.sightings.left_out.is_empty() && self.sightings.open_for_writing.is_empty() {
             return false;
@@ -286,7 +325,8 @@ impl Engine {
         self.sightings.left_out.contains(&path) || self.sightings.open_for_writing.contains(&path)
     }
 
-    /// Takes in that a program wrote to a displaced file that it still had open (trap T11).
+    /// Takes in that a program wrote to a file in quarantine, which it had opened before the file was replaced. The
+    /// write must come back as an edit.
     fn observe_quarantine(&mut self, name: &Name) -> Result<(), Fatal> {
         if let Some((id, row)) = self.row_at(LocalId::QUARANTINE, name)? {
             self.pending.quarantine(id);
@@ -295,7 +335,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Takes in that a directory could not be listed.
+    /// Takes in that a directory could not be listed. For an ignored one that is no problem, and no later listing would
+    /// end the report.
     pub(in crate::engine) fn unlisted(&mut self, path: RelPath, errno: Errno) -> Result<(), Fatal> {
         if self.ignored_here(&path, true)?.is_none() {
             log::warn!("event=unlisted path=\"{path}\" error=\"{errno}\"");
@@ -304,8 +345,9 @@ impl Engine {
         Ok(())
     }
 
-    /// Forgets what was left out at or below a name that is ignored, and below one that is no directory. The disk
-    /// decides, because a sighting may be older than the report.
+    /// Forgets what was left out at or below a name that is ignored, and below one that is no directory. The watcher
+    /// never looks at those paths again, so they would stay problems for good. The disk decides, because a sighting may
+    /// be older than the report.
     pub(in crate::engine) fn review_left_out(
         &mut self,
         parent: LocalId,
@@ -345,9 +387,11 @@ impl Engine {
             // The look at the directory itself failed, and the list says nothing about that.
             self.look_again(parent)?;
         }
+        // A listing does not read the attributes of the directory, so their retry has to stay.
         if !self.sightings.left_out.waits_for_attributes(path) {
             self.sightings.left_out.remove(path);
         }
+        // If a listing of this directory was owed, here it is.
         if !self.sightings.given_up.is_empty()
             && let Some(seen) = self.row(parent)?.and_then(|row| row.seen)
         {
@@ -368,7 +412,9 @@ impl Engine {
                     continue;
                 }
                 if !self.knows_order() && self.is_directory(id)? {
-                    // If it was renamed, the rows below must stay: the walk may be unable to read their files.
+                    // This walk makes up for unseen events, so the directory may have been renamed. Its rows stay until
+                    // the walk ends: files that cannot be read under the new name would otherwise be deleted on all
+                    // hosts.
                     self.sightings.missed_by_walk.insert((parent, name));
                 } else {
                     self.gone_at(parent, &name)?;

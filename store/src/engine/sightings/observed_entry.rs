@@ -18,7 +18,7 @@ pub(super) struct ObservedEntry {
     pub(super) data: Option<(ContentId, Vec<u8>)>,
     /// User attributes and access lists; `None` if they are as they were at the last look.
     pub(super) attached: Option<ReplicatedAttributes>,
-    /// Whether the watcher has found that it has none.
+    /// Whether the watcher has found that it has no attributes, so that the engine need not read them.
     pub(super) is_bare: bool,
 }
 
@@ -27,13 +27,14 @@ impl ObservedEntry {
         Self { stat, body, data, attached: None, is_bare: false }
     }
 
-    /// An entry of which nothing was read: only a directory needs no more.
+    /// An entry whose content was not read. A directory has no content to read, so its body is known all the same.
     pub(super) fn unread(stat: Stat) -> Self {
         let body = (stat.kind == Kind::Directory).then_some(Body::Directory);
         Self::new(stat, body, None)
     }
 
-    /// Whether it differs from what was seen before only by what a rename changes.
+    /// Whether it differs from what was seen before only by what a rename changes. The change time is not compared,
+    /// because a rename sets it. So a write that restored the modification time is not ruled out.
     pub(super) fn is_only_renamed(&self, before: &Seen) -> bool {
         let old = &before.stat;
         let new = &self.stat;
@@ -46,7 +47,10 @@ pub(super) fn was_directory(row: &Placed) -> bool {
     row.seen.as_ref().is_some_and(|seen| seen.stat.kind == Kind::Directory)
 }
 
-/// Whether the file that had a name was deleted, and not only renamed.
+/// Whether the file that had a name was deleted, and not only renamed. A renamed one may still be found elsewhere.
 pub(super) fn was_deleted(row: &Placed, hint: Hint) -> bool {
-    row.seen.is_none() || hint.has(Hint::WENT) && !hint.has(Hint::PAIRED)
+    // The name disappeared (`WENT`), and not by a rename within the folder (`PAIRED`).
+    let has_left_folder = hint.has(Hint::WENT) && !hint.has(Hint::PAIRED);
+    // A row without `seen` is known to have lost its file before this look.
+    row.seen.is_none() || has_left_folder
 }

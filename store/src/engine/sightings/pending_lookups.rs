@@ -1,4 +1,6 @@
 //! Names that the watcher was asked to look at and has not reported yet.
+//!
+//! They are kept by the row of their directory, so that they can be asked for again after that directory is renamed.
 
 use std::collections::BTreeMap;
 
@@ -36,12 +38,14 @@ impl PendingLookups {
     }
 
     pub(super) fn remove(&mut self, parent: LocalId, name: &Name) {
+        // This is called for each sighting, and the key needs a copy of the name.
         if !self.0.is_empty() {
             self.0.remove(&(parent, name.clone()));
         }
     }
 
-    /// Whether there were more than the watcher can answer. They are forgotten then: a walk of the folder covers them.
+    /// Whether there were more than the watcher can answer. They are forgotten then, and the caller must ask for a walk
+    /// of the folder, which covers them.
     pub(super) fn clear_if_too_many(&mut self) -> bool {
         let is_over = self.0.len() > LOOKUPS_MAX;
         if is_over {
@@ -50,13 +54,16 @@ impl PendingLookups {
         is_over
     }
 
-    /// Whether a retry may ask for a name: not if it was asked for just now, and not if too many are.
+    /// Whether a file that waits to be placed may ask for a name again. Not if it was asked for just now, since the
+    /// answer is on its way. Not if the list is full either: thousands of waiting files would overflow it again and
+    /// again, and each overflow costs a walk of the whole folder.
     pub(super) fn may_retry(&mut self, parent: LocalId, name: &Name, now_ms: u64) -> bool {
         let is_fresh = |asked_ms: u64| now_ms.saturating_sub(asked_ms) < ANSWER_MS;
         if self.0.get(&(parent, name.clone())).is_some_and(|asked_ms| is_fresh(*asked_ms)) {
             return false;
         }
         if self.0.len() >= LOOKUPS_MAX {
+            // Requests that were never answered must not keep the list full for ever.
             self.0.retain(|_, asked_ms| is_fresh(*asked_ms));
         }
         self.0.len() < LOOKUPS_MAX

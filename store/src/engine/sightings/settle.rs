@@ -1,4 +1,8 @@
 //! Compares a row with the log and queues it: to be proposed, or to be placed.
+//!
+//! `reconcile` decides. The steps before it keep the engine's own doings, and damage, from being taken for a user's
+//! edit. A row is *ahead* if it has a change that the log lacks. An *offer* sends the bytes of a large file to the
+//! other nodes before its change is proposed. To *adopt* a version is to make it the row's base.
 
 use pickbox_types::content_id::INLINE_BYTES_MAX;
 use pickbox_types::ignored::is_ignore_file;
@@ -25,17 +29,23 @@ impl Engine {
         Ok(())
     }
 
+    /// Compares a row without regard to its place in the outbox.
     fn settle_anew(&mut self, id: LocalId) -> Result<(), Fatal> {
         self.pending.compare(id);
+        // Its base is about to change. It is compared again when the outcome of the proposal is known.
         if self.pending.is_in_flight(id) {
             return Ok(());
         }
         let Some(mut row) = self.row(id)? else { return Ok(()) };
+        // A service's files are sent together as a cut, never one by one.
         if self.divert_row(id, &row)? {
             return Ok(());
         }
+        // A file that keeps changing is sent from a snapshot. While that is in use, the row shows the snapshot's state.
         let sighted = self.sighted(&row);
         self.follow_snapshot(id, &mut row, sighted)?;
+        // A replaced version in quarantine is not proposed from there. The sweep puts it into the history, or brings it
+        // back if it was edited. That needs the names of its accounts.
         if row.is_displaced() {
             self.pending.unqueue(id);
             self.pending.quarantine(id);
@@ -45,28 +55,29 @@ impl Engine {
                 self.sweep_one(id, row)
             };
         }
+        // After a power outage, a difference may be damage or an older state. That is judged once the scan has ended.
         if self.awaits_scan(id, &row)? {
             return Ok(());
         }
         self.match_after_outage(id, &mut row)?;
+        // An ignored row is not compared. Nor is one whose owner the name service has not named yet: the log needs
+        // names.
         if self.settle_ignored(id, &row)? || self.waits_for_names(id, &mut row)? {
             return Ok(());
         }
+        // An access list that is too long for the log raises an alarm.
         self.note_long_lists(id, &row);
-        self.adopt_half_set(id, &mut row)?;
-        self.adopt_stand_ins(id, &mut row)?;
-        self.adopt_known_version(id, &mut row)?;
-        self.hide_known_rot(id, &mut row)?;
-        self.adopt_written_version(id, &mut row)?;
-        self.adopt_own_write(id, &mut row)?;
+        self.discount_what_is_no_edit(id, &mut row)?;
         let actual = match self.actual(&row)? {
             Actual::Unread => {
+                // The file exists, but its content is unknown. So no earlier decision about it holds any more.
                 self.pending.unqueue(id);
                 self.pending.forget_deletion(id);
                 return self.read_first(id, &row);
             }
             other => other.known(),
         };
+        // Its content is known and is not on its way to other nodes, so later changes need not wait for it any more.
         if !self.pending.is_offered(id) {
             self.order.offer_over(id);
         }
@@ -75,7 +86,10 @@ impl Engine {
             None => None,
         };
         let decision = reconcile(agreed.as_ref(), row.base.as_ref(), actual.as_ref());
-        if let (Decision::Propose(_) | Decision::Place(_), true) = (&decision, self.is_live())
+        // A part that changed alike here and in the log, such as the mode, goes into the base now. Otherwise it would
+        // count as a local edit, and undo a later change of the log. While the log is replayed, equality is chance.
+        if matches!(decision, Decision::Propose(_) | Decision::Place(_))
+            && self.is_live()
             && let (Some(agreed), Some(base), Some(actual)) = (&agreed, &mut row.base, &actual)
             && adopt_equal_parts(agreed, base, actual)
         {
@@ -85,27 +99,50 @@ impl Engine {
         if decision != Decision::Delete {
             self.pending.forget_deletion(id);
         }
+        // The disk has the agreed version, so a copy that was kept for placing it is not needed.
         if let (Decision::Nothing | Decision::Adopt, Some(base)) = (&decision, &row.base) {
             self.drop_kept_content(base.id, actual.as_ref().map(|actual| &actual.body));
         }
         let is_ahead = matches!(decision, Decision::Create | Decision::Propose(_));
+        // Three things last only while the row is ahead: its offer, the wait of a symlink for its target, and the
+        // effect of an edited ignore file on other proposals.
         self.end_idle_offer(id, &row, is_ahead);
         self.link_is_compared(id, is_ahead);
         self.rules_edited(id, &row, is_ahead);
+        // A file that was there before this host joined may need the operator's decision, or is discarded.
         if decision == Decision::Create && self.handle_existing_file(id, &row)? {
             return Ok(());
         }
         self.carry_out(id, row, &decision)
     }
 
+    /// Corrects a row for the differences from its base that no user has made, so that they are not proposed.
+    fn discount_what_is_no_edit(&mut self, id: LocalId, row: &mut Placed) -> Result<(), Fatal> {
+        // The engine was interrupted while it set attributes from the log.
+        self.adopt_half_set(id, row)?;
+        // The owner on the disk only stands in for an account that this host lacks.
+        self.adopt_stand_ins(id, row)?;
+        // The file has no base, but is a copy of a version in the log.
+        self.adopt_known_version(id, row)?;
+        // The other bytes are corruption that is known already.
+        self.hide_known_rot(id, row)?;
+        // The daemon died between writing a version into a database and writing the row.
+        self.adopt_written_version(id, row)?;
+        // The file builds on a version that this node has sent itself, and that the row does not know.
+        self.adopt_own_write(id, row)
+    }
+
     /// Gives a new row the version in the log that it comes from, unless a user made the file.
     fn adopt_known_version(&mut self, id: LocalId, row: &mut Placed) -> Result<(), Fatal> {
         let known = match self.recognise(id, row)? {
+            // An SQLite reader on another host may have left an empty file at the name of this new database. The
+            // database becomes its next version, and no conflict.
             None => self.empty_file_of_reader(row)?,
             known => known,
         };
         let Some(base) = known else { return Ok(()) };
         if base.view.body == Body::Directory {
+            // It takes the modification time of the log's directory.
             self.directory_joined(id);
         }
         row.base = Some(base);
@@ -119,10 +156,12 @@ impl Engine {
         mut row: Placed,
         decision: &Decision,
     ) -> Result<(), Fatal> {
+        // A change in a directory of another writer is taken back. A held change goes on waiting for its approval.
         if self.put_back(id, &row, decision)? || self.stays_held(id, &mut row, decision)? {
             return Ok(());
         }
         match decision {
+            // The bytes that were read for a proposal are not needed.
             Decision::Nothing => self.outbound.data.remove(id),
             Decision::Forget => self.set_row(id, None)?,
             // The log is being replayed and may be far behind this disk. If both are equal now, that is chance and
@@ -131,22 +170,28 @@ impl Engine {
             Decision::Adopt => self.adopt(id, row)?,
             Decision::Create | Decision::Propose(_) | Decision::Delete => {
                 debug_assert!(!self.is_recovering(), "{id:?} is judged before the scan has ended");
+                // A power outage made this difference. The log's version is restored, and the damage is not sent.
                 if let Some(file) = self.suspect(&row)? {
                     return self.recover(id, row, file);
                 }
+                // A deletion passes the mass-deletion check first. A new file is withheld if an ignore file above it
+                // cannot be decoded, since that may be meant to keep it secret.
                 if *decision == Decision::Delete {
                     self.vanished_for_good(id, &row)?;
                 } else if !self.withholds_new(id, &row)? {
                     self.is_to_be_proposed(id, row)?;
                 }
             }
+            // The log has deleted a directory that a power outage may have changed. Another directory may take it over,
+            // and must not get its old attributes as an edit.
             Decision::Remove
                 if self.is_suspect_directory(&row)
                     && let Some(file) = self.file_of(id)? =>
             {
                 self.give_up_suspect(id, row, file)?;
             }
-            // Nothing says which entry has outdated a file of a former folder.
+            // This host has joined again with its old folder, and nothing says which entry has outdated this file. So
+            // no `wait` for any entry may succeed before it is placed.
             Decision::Place(_) | Decision::Remove
                 if self.adopts_former()
                     && let Some(base) = &row.base
@@ -166,6 +211,8 @@ impl Engine {
     /// Queues a row to be proposed.
     fn is_to_be_proposed(&mut self, id: LocalId, row: Placed) -> Result<(), Fatal> {
         self.pending.queue(id);
+        // These notes keep changes in order. Each service has a queue of its own; under `order=strict`, deletions wait
+        // for earlier edits; and a symlink waits for the files that it leads to.
         self.note_zone(id)?;
         self.note_strict_edit(id)?;
         if row.seen.as_ref().is_some_and(|seen| seen.stat.kind == Kind::Symlink) {
@@ -177,9 +224,11 @@ impl Engine {
     /// Brings a file that was set aside back into the folder before its edit is proposed: a large file is read and
     /// offered there. If the log has deleted it meanwhile, it gets a name of its own.
     fn place_first(&mut self, id: LocalId, row: Placed) -> Result<(), Fatal> {
-        let Some(base) = row.base.as_ref().filter(|_| row.parent == LocalId::QUARANTINE) else {
+        if row.parent != LocalId::QUARANTINE {
             return Ok(());
-        };
+        }
+        let Some(base) = &row.base else { return Ok(()) };
+        // Placing moves it to its path in the log. Without one, a small file can be proposed from quarantine.
         if self.index.record(base.id)?.is_some() {
             self.inbound.unplaced.insert(base.id);
         } else if row.seen.as_ref().is_some_and(|seen| seen.stat.size > INLINE_BYTES_MAX) {
@@ -205,7 +254,8 @@ impl Engine {
         row.seen.as_ref().filter(|seen| stat.same_to_ctime(&seen.stat)).map(|_| hint)
     }
 
-    /// Has the content of a row read, because nothing can be decided before.
+    /// Arranges for the content of a row to be read, because nothing can be decided before. The watcher reads small
+    /// files, and the content worker reads large ones and databases.
     fn read_first(&mut self, id: LocalId, row: &Placed) -> Result<(), Fatal> {
         let Some(seen) = &row.seen else { return Ok(()) };
         if row.parent == LocalId::QUARANTINE {
@@ -213,12 +263,14 @@ impl Engine {
             self.pending.quarantine(id);
             return Ok(());
         }
+        // The engine itself is writing a version into this file. A read now would take half of that for an edit.
         if self.inbound.writes_to(&seen.stat) {
             return self.await_look(id, row, self.clock.now_ms + LOOK_MS);
         }
 
         let is_database = self.needs_database_copy(row);
         if !is_database {
+            // It is read as a plain file, so former copies of it as a database say nothing about its content.
             self.database_is_at_rest(id);
         }
         if is_database || seen.stat.size > INLINE_BYTES_MAX {
@@ -226,14 +278,12 @@ impl Engine {
                 // Rules must be inside a log entry to be in force where the entry is applied.
                 return self.leave_out(id, LeftOut::LongRules);
             }
-            // No other node needs the bytes of a change that will be taken back.
-            let is_closed = self.sighted(row).is_some_and(|hint| !hint.has(Hint::HOT));
-            if !is_database
-                && (self.may_be_known(id, row)? || is_closed && self.fence_around(row)?.is_some())
-            {
+            if !is_database && self.needs_only_hash(id, row)? {
                 return self.hash_locally(id, row);
             }
-            if row.base.is_none() && self.handle_existing_file(id, row)?
+            // An offer would send the bytes to other nodes. So the two checks that can keep a new file on this host
+            // come first: it was there before the host joined, or it lies below an undecodable ignore file.
+            if (row.base.is_none() && self.handle_existing_file(id, row)?)
                 || self.withholds_new(id, row)?
             {
                 return Ok(());
@@ -253,12 +303,24 @@ impl Engine {
             if is_planned {
                 return Ok(());
             }
-            // A program may still write to it: that was not checked yet (trap T6). Later changes must not overtake it
+            // The watcher has yet to check that no program still writes to it. Later changes must not overtake it
             // meanwhile.
             self.goes_out(id)?;
         }
         self.look_again(id)?;
+        // An unread ignore file may have new rules, so the files that it could cover wait for it.
         self.rules_edited(id, row, true);
         Ok(())
+    }
+
+    /// Whether a large file is to be hashed without being offered, because no other node may need its bytes.
+    fn needs_only_hash(&mut self, id: LocalId, row: &Placed) -> Result<bool, Fatal> {
+        let is_closed = self.sighted(row).is_some_and(|hint| !hint.has(Hint::HOT));
+        // On a host that joins with files, it may be a copy of a version that the cluster has.
+        if self.may_be_known(id, row)? {
+            return Ok(true);
+        }
+        // In a directory of another writer, a change is taken back once its program has closed the file.
+        Ok(is_closed && self.fence_around(row)?.is_some())
     }
 }

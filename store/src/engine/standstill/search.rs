@@ -1,11 +1,12 @@
-//! Follows waits until they end, or lead back into their own chain.
+//! Finds waits that can never end, by a depth-first search over "this work waits for that work". A wait never ends if
+//! it leads back into its own chain, or to work that is not pending.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 /// What some work waits for.
 pub(super) enum Link<T> {
-    /// This other work. There is none at the end of a chain.
+    /// The work waits for all of these items. The list is empty at the end of a chain.
     WaitsFor(Vec<T>),
     /// Nobody will do this work, so a wait for it never ends.
     NotPending,
@@ -14,7 +15,9 @@ pub(super) enum Link<T> {
 /// A search that asks for the link of each item once.
 pub(super) struct Search<T, F> {
     link_of: F,
+    /// The items from the start of the search to the current one, each waiting for the next.
     chain: Vec<T>,
+    /// All items that were visited.
     met: BTreeSet<T>,
 }
 
@@ -28,6 +31,8 @@ impl<T: Copy + Ord + Debug, F: FnMut(T) -> Result<Link<T>, String>> Search<T, F>
         if self.chain.contains(&item) {
             return Err(self.without_end(item));
         }
+        // An item that was visited and is not in the chain has been followed to its ends. Two waits for the same work
+        // are no circle.
         if !self.met.insert(item) {
             return Ok(());
         }

@@ -260,13 +260,13 @@ fn a_list_that_came_after_the_look_gives_no_right_to_what_was_looked_at() {
     setxattr(fleet.hosts[0].path("f"), ACCESS, &list, XattrFlags::empty()).unwrap();
     let engine = fleet.hosts[0].engine();
     let now = engine.disk.folder.root().stat(&name).unwrap();
-    let found = engine.read_attributes((LocalId::ROOT, &name), &now, None).unwrap();
+    let found = engine.read_attributes(LocalId::ROOT, &name, &now, None).unwrap();
     assert!(found.attached.xattrs.has_lists());
-    let earlier = engine.read_attributes((LocalId::ROOT, &name), &looked_at, None);
+    let earlier = engine.read_attributes(LocalId::ROOT, &name, &looked_at, None);
     assert_eq!(earlier.err(), Some(AttributesUnknown::Changed), "it is looked at again");
     // A file that grows all the time has changed at every read. Its list is the same before and after this look.
     fs::write(folder_path.join("f"), "for alice, and more").unwrap();
-    assert!(engine.read_attributes((LocalId::ROOT, &name), &now, None).is_ok());
+    assert!(engine.read_attributes(LocalId::ROOT, &name, &now, None).is_ok());
 }
 
 /// P11. The scan for lists from before the level reads them by name, while programs replace files.

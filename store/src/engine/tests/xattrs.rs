@@ -335,7 +335,7 @@ fn attributes_that_were_partly_set_before_a_kill_do_not_undo_newer_ones() {
     let engine = fleet.hosts[1].engine();
     let id = engine.resolve_local(&rel("d")).unwrap().unwrap();
     let row = engine.row(id).unwrap().unwrap();
-    assert_eq!(engine.with_attributes_set((id, &row), &wanted), None);
+    assert_eq!(engine.with_attributes_set(id, &row, &wanted), None);
     fs::rename(&away, &second).unwrap();
     fleet.kill(1);
     assert!(set(&first, b"new"));

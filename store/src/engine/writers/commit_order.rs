@@ -4,9 +4,14 @@
 //! A program writes a file and then its row, or deletes a row and then its file. So a version of a database waits for the
 //! files that were closed before it was copied, and a deletion waits for a version of each changed database that was
 //! copied after it. Other files wait for neither, so these waits form no cycle. The exception is a file that
-//! [replaces a deleted one](super::reused_names): it waits like the deletion, and the version that needs it takes it along.
+//! [replaces a deleted one](super::reused_names), a *successor*: it waits like the deletion, and the version that needs it
+//! takes it along in the same change.
 //!
 //! Each wait is a *round*: the watcher reports all that has happened so far, and what is unsent then is awaited.
+//! Later changes are not, so a busy program cannot prolong the wait. A *draft* is the next proposal while it is put
+//! together. A database in use is sent as a *copy*; one *at rest*, which no program uses, is read like any file.
+//!
+//! All this applies only in directories whose writer this node is.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +27,9 @@ use crate::placed::{LocalId, Placed};
 /// What a round waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Awaited {
+    /// Files that are no databases. A database waits in such a round.
     Files,
+    /// Databases. A deletion or a successor waits in such a round.
     Databases,
 }
 
@@ -30,9 +37,9 @@ enum Awaited {
 struct Round {
     directory: RelPath,
     kind: Awaited,
-    /// `None` until the watcher has answered.
+    /// The rows that the round still waits for; `None` until the watcher has answered.
     unsent: Option<BTreeSet<LocalId>>,
-    /// Whether it had answered when the last draft began.
+    /// Whether the watcher had answered when the last draft began.
     precedes_draft: bool,
 }
 
@@ -40,8 +47,10 @@ struct Round {
 #[derive(Debug, Default)]
 pub(super) struct CommitOrder {
     rounds: BTreeMap<u64, Round>,
+    /// The number of rounds so far, which is also the number of the next.
     count: u64,
-    /// The number of rounds whose question may have left. No row joins those.
+    /// The number of rounds whose question to the watcher may have left. No row joins those, since the answer may lack
+    /// what happened just before that row's change.
     asked: u64,
     /// For each waiting row its round, and the content that it had then.
     waiting: BTreeMap<LocalId, (u64, Option<ContentId>)>,
@@ -55,17 +64,19 @@ impl CommitOrder {
         !self.copies.is_empty()
     }
 
-    /// A row has changed so that its round began too early.
+    /// Takes a row out of its round, which began too early for the row's latest change.
     pub(super) fn leave_round(&mut self, id: LocalId) {
         self.waiting.remove(&id);
     }
 }
 
 impl Engine {
-    /// The directory of this writer that has a row.
+    /// The directory that has a row, if this node is its writer.
     pub(in crate::engine) fn own_directory(&self, id: LocalId) -> Result<Option<RelPath>, Fatal> {
         let path = if self.writers.own.is_empty() { None } else { self.path_of_row(id)? };
-        Ok(path.and_then(|path| self.writers.own.iter().find(|it| path.is_within(it)).cloned()))
+        Ok(path.and_then(|path| {
+            self.writers.own.iter().find(|directory| path.is_within(directory)).cloned()
+        }))
     }
 
     /// Forgets the rounds that no queued row waits for. It runs before each draft.
@@ -95,9 +106,10 @@ impl Engine {
             // The database and its other files must not wait for it.
             self.order.content_is_sent(id);
         }
-        // As for a deletion, the content does not matter then.
         let order = &self.writers.order;
-        let content = row.content().filter(|_| !is_successor);
+        // A newer version of a database may name newer files, so it needs a new round. For a successor, as for a
+        // deletion, the content does not matter.
+        let content = if is_successor { None } else { row.content() };
         let known = order.waiting.get(&id).filter(|(_, then)| *then == content);
         let Some((number, round)) = known.and_then(|(round, _)| order.rounds.get_key_value(round))
         else {
@@ -105,26 +117,33 @@ impl Engine {
                 None => Awaited::Databases,
                 Some(_) if self.is_database(Some(id))? => Awaited::Files,
                 Some(_) if is_successor => Awaited::Databases,
+                // An ordinary file waits for nothing.
                 Some(_) => return Ok(false),
             };
             let round = self.join_round(directory, kind);
             self.writers.order.waiting.insert(id, (round, content));
             return Ok(true);
         };
+        // Until the watcher has answered, it is unknown what to wait for.
         let Some(unsent) = &round.unsent else { return Ok(true) };
         let is_database = round.kind == Awaited::Files;
         for other in unsent {
+            // A successor waits for this database, so waiting for it would be a cycle. A queued one is taken along, and
+            // one that the database cannot name is not needed. Only a needed one that is not ready yet is awaited.
             if is_database
                 && self.goes_with_databases(*other)?
                 && (self.pending.is_queued(*other) || !self.may_name(id, *other))
             {
                 continue;
             }
+            // A change is atomic, so a row in the same draft is early enough, if that version has all that is awaited.
             let goes_along = is_drafted(*other) && self.is_read_after(*other, *number);
             if !goes_along && self.is_unsent(*other, round.kind)? {
                 return Ok(true);
             }
         }
+        // Nothing is left to wait for, but a file that this version names may have been deleted unsent. Only a newer
+        // copy can be without that row.
         let is_unsound = is_database && self.may_name_lost_file(id, &row);
         if is_unsound {
             self.copy_database_again(id)?;
@@ -136,17 +155,21 @@ impl Engine {
     pub(in crate::engine) fn unsent_in_round_of(&self, id: LocalId) -> Vec<LocalId> {
         let order = &self.writers.order;
         let round = order.waiting.get(&id).and_then(|(round, _)| order.rounds.get(round));
-        let unsent = round.and_then(|it| it.unsent.as_ref()).into_iter().flatten().copied();
+        let unsent = round.and_then(|round| round.unsent.as_ref()).into_iter().flatten().copied();
         unsent.filter(|row| self.pending.is_unsettled(*row)).collect()
     }
 
-    /// The successors that a row takes along, if it is a database that waits no longer.
+    /// The successors that a row takes along in its change, if it is a database that waits no longer.
     pub(in crate::engine) fn successors_for(&self, id: LocalId) -> Result<Vec<LocalId>, Fatal> {
         let order = &self.writers.order;
         let mut all = Vec::new();
         let round = order.waiting.get(&id).and_then(|(round, _)| order.rounds.get(round));
-        let files = round.filter(|it| it.kind == Awaited::Files).and_then(|it| it.unsent.as_ref());
+        let files = round
+            .filter(|round| round.kind == Awaited::Files)
+            .and_then(|round| round.unsent.as_ref());
         for &file in files.into_iter().flatten() {
+            // It has to be ready to go and not blocked, or it would hold the database up. One that the database cannot
+            // name must stay: it would replace a file that this version still names.
             if self.pending.is_queued(file)
                 && self.flush_rule(file) == FlushRule::Waits
                 && self.may_name(id, file)
@@ -158,16 +181,18 @@ impl Engine {
         Ok(all)
     }
 
-    /// Whether the new version of a database may name the file of a row. One that was read at rest is still current.
+    /// Whether the new version of a database may name the file of a row. A copy names only files that existed at its
+    /// moment. A database that was read at rest is still current, and may name any.
     fn may_name(&self, database: LocalId, file: LocalId) -> bool {
         !self.has_copy(database) || self.writers.needed.needs(database, file)
     }
 
+    /// The number of a round whose question has not left yet. Rows share it, so a burst costs one question.
     fn join_round(&mut self, directory: RelPath, kind: Awaited) -> u64 {
         let order = &mut self.writers.order;
         let mut fresh = order.rounds.range(order.asked..);
         if let Some((number, _)) =
-            fresh.find(|(_, it)| it.kind == kind && it.directory == directory)
+            fresh.find(|(_, round)| round.kind == kind && round.directory == directory)
         {
             return *number;
         }
@@ -179,26 +204,30 @@ impl Engine {
         number
     }
 
-    /// Whether a row has a change on this disk that a round of this kind waits for. An open or growing file may never be
-    /// complete.
+    /// Whether a row has a change on this disk that a round of this kind waits for.
     fn is_unsent(&self, id: LocalId, kind: Awaited) -> Result<bool, Fatal> {
-        let is_here = self.seen_stat(id)?.is_some();
+        if self.seen_stat(id)?.is_none() {
+            // Its file is gone, so there is nothing to send but a deletion, which may itself wait for a database.
+            return Ok(false);
+        }
         Ok(match kind {
             Awaited::Files => {
-                is_here
-                    && self.flush_rule(id) == FlushRule::Waits
+                // A file that not even a flush waits for, such as an open one, may never be complete.
+                self.flush_rule(id) == FlushRule::Waits
+                    // Nor may one that keeps growing.
                     && self.contents.changing.due_ms(id).is_none()
+                    // These two may wait for a database themselves, which would be a cycle.
                     && !self.is_ordered_database(id)
                     && !self.waits_for_deletions(id)
             }
             Awaited::Databases => {
-                is_here
-                    && (self.has_copy(id)
-                        || self.pending.is_unsettled(id) && !self.pending.is_refused(id))
+                // A change that the log refuses would hold the deletion up for ever.
+                self.has_copy(id) || (self.pending.is_unsettled(id) && !self.pending.is_refused(id))
             }
         })
     }
 
+    /// Whether a copy of a database is made, and is on its way to the log.
     fn has_copy(&self, id: LocalId) -> bool {
         self.contents.snapshots.is_on_offer(id) || self.contents.snapshots.has_ended(id)
     }
@@ -212,10 +241,11 @@ impl Engine {
     pub(in crate::engine) fn is_ordered_database(&self, id: LocalId) -> bool {
         let order = &self.writers.order;
         let round = order.waiting.get(&id).and_then(|(round, _)| order.rounds.get(round));
-        order.copies.contains_key(&id) || round.is_some_and(|it| it.kind == Awaited::Files)
+        order.copies.contains_key(&id) || round.is_some_and(|round| round.kind == Awaited::Files)
     }
 
-    /// Takes the watcher's answer to the question of a round.
+    /// Takes the watcher's answer to the question of a round: all earlier changes have rows now, and the unsent ones
+    /// are awaited.
     pub(in crate::engine) fn round_flushed(&mut self, number: u64) -> Result<(), Fatal> {
         let Some(round) = self.writers.order.rounds.get(&number) else { return Ok(()) };
         let directory = round.directory.clone();
@@ -233,22 +263,26 @@ impl Engine {
         Ok(())
     }
 
-    /// The watcher did not take the question of a round. Its rows begin a new one.
+    /// Drops a round whose question the watcher did not take. Its rows begin a new one.
     pub(in crate::engine) fn round_not_taken(&mut self, number: u64) {
         self.writers.order.rounds.remove(&number);
     }
 
-    /// The copy of a database begins. `directory` is that of this writer, if it is in one.
+    /// Notes that the copy of a database begins. `directory` is the one around it whose writer this node is, if any.
     pub(in crate::engine) fn copy_begins(&mut self, id: LocalId, directory: Option<RelPath>) {
         let order = &mut self.writers.order;
+        // The new copy may name files that the former round does not cover.
         order.waiting.remove(&id);
-        order.copies.extend(directory.is_some().then_some((id, order.count)));
+        if directory.is_some() {
+            order.copies.insert(id, order.count);
+        }
         self.writers.needed.begin(id, directory);
     }
 
     /// Whether the new content of a database may have the row of a file that no host has.
     fn may_name_lost_file(&mut self, id: LocalId, row: &Placed) -> bool {
         let body = row.seen.as_ref().and_then(|seen| seen.body.as_ref());
+        // The cluster has this content already; only the name or the attributes have changed.
         if body == row.base.as_ref().map(|base| &base.view.body) {
             return false;
         }
@@ -259,29 +293,31 @@ impl Engine {
         self.needs_database_copy(row)
     }
 
-    /// The log has the change of a row.
+    /// Notes that the log has the change of a row. Only the rounds that this version satisfies stop waiting for the
+    /// row.
     pub(in crate::engine) fn landed_in_order(&mut self, id: LocalId) {
         let rounds = self.writers.order.rounds.keys().copied();
         let satisfied: Vec<_> = rounds.filter(|round| self.is_read_after(id, *round)).collect();
         let order = &mut self.writers.order;
         order.waiting.remove(&id);
+        // If the log got the file before a successor, a copy still needs the successor.
         if self.writers.reused.landed(id) {
             self.writers.needed.landed(id);
         }
         for round in satisfied {
-            order
-                .rounds
-                .entry(round)
-                .and_modify(|it| it.unsent.iter_mut().for_each(|unsent| _ = unsent.remove(&id)));
+            if let Some(Round { unsent: Some(unsent), .. }) = order.rounds.get_mut(&round) {
+                unsent.remove(&id);
+            }
         }
     }
 
     /// Whether the version of a row in the last draft has all that was written before a round began.
     fn is_read_after(&self, id: LocalId, round: u64) -> bool {
         let order = &self.writers.order;
+        // A copy is as old as its beginning. Any other file is drafted as it was last reported.
         match order.copies.get(&id).filter(|_| self.has_copy(id)) {
             Some(rounds_before) => round < *rounds_before,
-            None => order.rounds.get(&round).is_some_and(|it| it.precedes_draft),
+            None => order.rounds.get(&round).is_some_and(|round| round.precedes_draft),
         }
     }
 }

@@ -23,10 +23,14 @@ impl Engine {
             return Ok(Some(Unreplicated::Ignored));
         }
         match self.disk.folder.dir(directory) {
+            // A symlink or a file is on the way. The log would get the link, and not the data behind it.
             Err(FolderError::NotDirectory(_)) => return Ok(Some(Unreplicated::NoDirectory)),
+            // The way crosses a mount point, beyond which nothing is replicated.
             Err(error) if error.errno() == Errno::XDEV => return Ok(Some(Unreplicated::Mounted)),
+            // The directory is there, or may be made later. Other errors prove nothing.
             _ => {}
         }
+        // A mount inside the directory leaves out a part of the data. If it is ignored, the admin has meant that.
         for mount in self.mount_points().into_iter().filter(|mount| mount.overlaps(directory)) {
             if self.ignored_here(&mount, true)?.is_none() {
                 return Ok(Some(Unreplicated::Mounted));
@@ -42,9 +46,11 @@ impl Engine {
         below: &RelPath,
     ) -> Result<Option<String>, Fatal> {
         let rules = self.index.rules().clone();
+        // A rule `writer` is that of a service if it has a lock.
         for (directory, _) in rules.writers().filter(|(_, writer)| writer.lock.is_some()) {
+            // A flush or wait for a wider path must not fail on a standby, which has no data of the service to lose.
             let counts = below.is_within(&directory)
-                || directory.is_within(below) && self.writers.own.contains(&directory);
+                || (directory.is_within(below) && self.writers.own.contains(&directory));
             if counts && let Some(why) = self.why_unreplicated(&directory)? {
                 let node = &self.name;
                 return Ok(Some(format!(

@@ -1,6 +1,7 @@
-//! Tells the standbys when the last changes of a turn are in the log.
+//! Tells the standbys when the last changes of a turn are in the log, so that one can take over without losing them.
 //!
-//! A supervisor reports that itself if it can. But it may be dead, or may have run out of time. So the daemon flushes the
+//! A turn is the time in which one host is the writer of a service; it is named by the *token* of its lock. The
+//! service's supervisor (`pickbox own`) reports the turn as *sent* itself if it can. But it may be dead, or may have run out of time. So the daemon flushes the
 //! directory of each turn that has ended here without that report, as a client would, and then makes the report.
 
 use std::collections::BTreeMap;
@@ -34,6 +35,7 @@ enum Attempt {
 impl Engine {
     /// Takes the next step for each turn of this node that has ended and is not sent.
     pub(in crate::engine) fn last_changes_tick(&mut self) -> Result<(), Fatal> {
+        // The attempts of turns that are no longer listed are dropped.
         let mut attempts = std::mem::take(&mut self.writers.last_changes.0);
         let turns: Vec<_> =
             self.unsent_turns().map(|(token, path)| (token, path.clone())).collect();
@@ -45,11 +47,14 @@ impl Engine {
                 ),
                 Some(Attempt::Asked(answer)) => match answer.try_recv() {
                     Err(TryRecvError::Empty) => Attempt::Asked(answer),
+                    // Only a successful flush shows that the log has everything.
                     Ok(Answer::Flushed(_)) => {
                         let action = ServiceAction::Report(token, TurnReport::Sent);
                         let change = ServiceChange { directory, action };
                         Attempt::Asked(self.ask_as_client(Query::ChangeService(change))?)
                     }
+                    // The flush has failed, or the report is answered. If the log took it, the turn is not listed
+                    // again.
                     _ => Attempt::Due(self.clock.now_ms + AGAIN_MS),
                 },
             };
@@ -64,17 +69,21 @@ impl Engine {
         self.next_tick(has_attempts || self.unsent_turns().next().is_some())
     }
 
-    /// Whether the last turn of a service is this node's, and still has changes to send or a lock to release.
+    /// Whether the last turn of a service is this node's, and still has changes to send or a lock to release. Such a
+    /// node must not pause when its disk is full.
     pub(in crate::engine) fn has_turn_to_finish(&self) -> bool {
         let records = self.index.services().all().iter();
-        let own = records.filter(|it| self.writers.own.contains(&it.directory));
-        own.filter_map(|it| it.turns.last())
+        let own = records.filter(|record| self.writers.own.contains(&record.directory));
+        own.filter_map(|record| record.turns.last())
             .any(|turn| !turn.is_sent || self.index.locks().get(turn.token).is_some())
     }
 
+    /// The tokens and directories of the turns that this node has to flush and report.
     fn unsent_turns(&self) -> impl Iterator<Item = (Index, &RelPath)> {
         self.index.services().all().iter().filter_map(|record| {
             let turn = record.unsent()?;
+            // Before its end, the service may still write. Before the node is live, it does not compare its disk with
+            // the log. And once another host is the writer, this one's changes are set aside and can no longer be sent.
             let is_due = turn.end.is_some()
                 && self.is_live()
                 && self.writers.own.contains(&record.directory);

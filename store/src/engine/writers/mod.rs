@@ -1,10 +1,22 @@
-//! The rule `writer` on this node. The log [enforces](crate::agreed) it, whatever a node knows.
+//! The rule `writer` on this node: only one host may change a directory, such as that of a service. The log
+//! [enforces](crate::agreed) it, whatever a node knows. The directory of another writer is called a *fence*.
 //!
-//! - In a directory of another writer, `put_back` takes local changes back, and `set_aside` keeps their bytes.
-//! - In a directory of this node, `commit_order` keeps databases and the files beside them in step. `needed_files` deals
-//!   with files that are deleted before they are sent, and `reused_names` with those that take their names.
-//! - In the directory of a service, `coverage` checks that its data is replicated at all, and `last_changes` tells the
-//!   standbys when a turn is sent. `service_requests` reads and changes the records of the services.
+//! In a directory of another writer:
+//!
+//! - `put_back` takes local changes back.
+//! - `set_aside` keeps their bytes.
+//!
+//! In a directory of this node:
+//!
+//! - `commit_order` keeps databases and the files beside them in step.
+//! - `needed_files` deals with files that a database names, and that are deleted before they are sent.
+//! - `reused_names` deals with the *successors* that take the names of deleted files.
+//!
+//! For services:
+//!
+//! - `coverage` checks that their data is replicated at all.
+//! - `last_changes` tells the standbys when a turn is sent.
+//! - `service_requests` reads and changes their records.
 
 mod commit_order;
 mod coverage;
@@ -35,16 +47,18 @@ use crate::placed::LocalId;
 /// The directories that have a writer, as this node sees them.
 #[derive(Debug, Default)]
 pub(super) struct Writers {
-    /// Those of other nodes.
+    /// The directories of other nodes.
     fences: Fences,
-    /// Those of this node.
+    /// The directories of this node.
     own: Vec<RelPath>,
-    /// The rows whose change the last entry of this node has refused.
+    /// The rows whose change the log has refused in this node's last entry. They are put back even if this node's own
+    /// check finds no fence, or they would be proposed again and again.
     refused: BTreeMap<LocalId, Fence>,
     /// The directories in which changes were set aside, until a flush has failed for that.
     unreported: BTreeSet<RelPath>,
     /// The changed databases that are reported, and are kept once their programs have closed them.
     busy_databases: BTreeSet<LocalId>,
+    /// The directory in which the next change is set aside.
     set: Option<OpenSet>,
     order: CommitOrder,
     needed: NeededFiles,
@@ -53,7 +67,7 @@ pub(super) struct Writers {
 }
 
 impl Writers {
-    /// The log has refused the change of a row.
+    /// Notes that the log has refused the change of a row.
     pub(super) fn refuse(&mut self, id: LocalId, fence: Fence) {
         self.refused.insert(id, fence);
     }
@@ -63,17 +77,18 @@ impl Writers {
         self.own.contains(directory)
     }
 
-    /// The rows of the last entry are compared.
+    /// Forgets the refusals of the last entry once its rows are compared. They say nothing about later changes.
     pub(super) fn end_entry(&mut self) {
         self.refused.clear();
     }
 
-    /// Whether a row has inherited a deleted file in this draft, too late to be ordered with the databases.
+    /// Whether a row has got a successor while this draft of a proposal was made, too late to be ordered with the
+    /// databases.
     pub(super) fn awaits_next_draft(&self, id: LocalId) -> bool {
         self.reused.is_undrafted(id)
     }
 
-    /// The file of a row was found at another name, so it was not deleted.
+    /// Notes that the file of a row was found at another name, so it was not deleted.
     pub(super) fn moved(&mut self, id: LocalId) {
         self.reused.update(id);
         self.needed.stop_lingering(id);
@@ -86,7 +101,8 @@ impl Writers {
 }
 
 impl Engine {
-    /// A row is about to show another file, or none.
+    /// Forgets what was known of a row's file, because the row is about to show another one, or none. A copy of a
+    /// database that needs the file is given up.
     pub(super) fn row_loses_file(&mut self, id: LocalId) -> Result<(), Fatal> {
         self.writers.order.leave_round(id);
         self.writers.reused.forget(id);
@@ -97,6 +113,7 @@ impl Engine {
     /// Whether a path is in the directory of a service that runs on this host.
     pub(super) fn runs_service_at(&self, path: &RelPath) -> bool {
         self.index.rules().writers().any(|(directory, writer)| {
+            // The rule outlives the lock, so it alone does not show that the service runs.
             let is_locked =
                 writer.lock.is_some_and(|token| self.index.locks().get(token).is_some());
             is_locked && path.is_within(&directory) && self.writers.is_own(&directory)
@@ -106,11 +123,12 @@ impl Engine {
     /// The name by which rules and turns know this node.
     pub(super) fn writer_name(&self) -> &str {
         let mut members = self.index.members().members.iter();
-        members.find(|it| it.id == self.me).map_or(&self.name, |it| &it.name)
+        members.find(|member| member.id == self.me).map_or(&self.name, |member| &member.name)
     }
 
     /// Takes up the writers that the rules name now.
     pub(super) fn writers_changed(&mut self) -> Result<(), Fatal> {
+        // First, because it records a lost service's directory before anything in it is put back.
         self.follow_lost_turns()?;
         self.follow_services();
         let rules = self.index.rules();
@@ -128,6 +146,7 @@ impl Engine {
         if fences == self.writers.fences {
             return self.step_cuts(CutEvent::ServicesChanged);
         }
+        // Only a directory that still has another writer fails the next flush.
         self.writers.unreported.retain(|path| fences.crossed_at(path, Reach::Entry).is_some());
         self.writers.fences = fences;
         self.step_cuts(CutEvent::ServicesChanged)?;
@@ -135,7 +154,10 @@ impl Engine {
             // All rows will be compared.
             return Ok(());
         }
+        // Only the writer can take ignored files out of the log, and this node may have become that.
         self.search_for_ignored(FileId::ROOT);
+        // Changes that are waiting to be sent or approved may be behind a fence now. No event would compare them again,
+        // so that is done here, which puts them back.
         for id in self.pending.ids().collect::<Vec<_>>() {
             let waits = self.pending.is_held(id)
                 || self.pending.is_weighing(id)

@@ -1,8 +1,14 @@
 //! The files that the copy of a database may name, and that are deleted before the log has them.
 //!
-//! A copy *needs* the unsent files that existed at [its moment](CopyMoment). If one of them
-//! is deleted while its bytes are in memory or open for an offer, it *lingers*: the deletion is taken in only when the
-//! file is in the log, as if the watcher were late. Otherwise the copy is *spoiled*, and is never proposed.
+//! A program may store an upload, enter it into its SQLite database, and soon delete both. If the log got the copy of
+//! the database from between without the file, a standby that takes over would have a row without its file.
+//!
+//! So a copy *needs* the unsent files that existed at [its moment](CopyMoment), a point among the watcher's events
+//! between the copy's last commit and the next. If one of them is deleted while its bytes are in memory or open for an
+//! offer, it *lingers*: the deletion is taken in only when the file is in the log, as if the watcher were late.
+//! Otherwise the copy is *spoiled*, and is never proposed. A copy that is not spoiled is *sound*.
+//!
+//! A *successor* is a new file under the name of a deleted one, whose row it gets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +22,8 @@ use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
 
-/// How long a file lingers before a new copy seems quicker. The time for which copies were spoiled is added.
+/// How long a file lingers before a new copy seems quicker. The time for which copies were spoiled is added, so that a
+/// file that is slow to send gets through in the end.
 const LINGER_MS: u64 = 10_000;
 /// How long copies are spoiled before that is a problem.
 const OVERDUE_MS: u64 = 30_000;
@@ -24,14 +31,14 @@ const OVERDUE_MS: u64 = 30_000;
 /// What the last copy of one database needs.
 #[derive(Debug, Default)]
 struct Needs {
-    /// The directory of the writer.
+    /// The directory around the database whose writer this node is. Only files in it are needed.
     directory: RelPath,
     files: BTreeSet<LocalId>,
     is_spoiled: bool,
     streak: Option<SpoiledStreak>,
 }
 
-/// The spoiled copies since the last version.
+/// The spoiled copies since the last version that the log got.
 #[derive(Debug)]
 struct SpoiledStreak {
     first_ms: u64,
@@ -61,7 +68,8 @@ pub(super) struct NeededFiles {
 }
 
 impl NeededFiles {
-    /// A database is copied anew. `directory` is that of this writer, if it is in one.
+    /// Notes that a database is copied anew, which ends the needs of its former copy. `directory` is the one around it
+    /// whose writer this node is, if any.
     pub(super) fn begin(&mut self, database: LocalId, directory: Option<RelPath>) {
         let streak = self.by_database.remove(&database).and_then(|needs| needs.streak);
         if let Some(directory) = directory {
@@ -74,7 +82,7 @@ impl NeededFiles {
         self.by_database.get(&database).is_some_and(|needs| !needs.is_spoiled)
     }
 
-    /// The log has the change of a file or a database.
+    /// Notes that the log has the change of a file or a database.
     pub(super) fn landed(&mut self, id: LocalId) {
         self.by_database.remove(&id);
         self.by_database.values_mut().for_each(|needs| _ = needs.files.remove(&id));
@@ -91,25 +99,32 @@ impl NeededFiles {
 
     /// The sound copies that a path concerns.
     fn at(&mut self, path: &RelPath) -> impl Iterator<Item = &mut Needs> {
-        self.by_database.values_mut().filter(|it| !it.is_spoiled && it.directory.overlaps(path))
+        self.by_database
+            .values_mut()
+            .filter(|needs| !needs.is_spoiled && needs.directory.overlaps(path))
     }
 }
 
 impl Engine {
-    /// The moment of a copy has passed. It counts for all copies in its directory.
+    /// Finds out which files the copies need, when the watcher reports the moment of one. It counts for all copies in
+    /// its directory.
     pub(in crate::engine) fn copy_moment(&mut self, moment: &CopyMoment) -> Result<(), Fatal> {
+        // During the first scan, or after events were lost, files may have come and gone unseen.
         if !self.knows_order() {
             self.spoil_copies(&RelPath::root());
         }
-        let mut unwatched = moment.unwatched.iter().filter(|it| it.overlaps(&moment.directory));
+        // So may files in a new directory that had no watch yet.
+        let mut unwatched = moment.unwatched.iter().filter(|path| path.overlaps(&moment.directory));
         unwatched.try_for_each(|path| self.miss(path))?;
         let existed = |path: &RelPath| moment.had(path);
-        // These were seen, but had changed or gone before they could get a row.
+        // These names were seen, but had changed or gone before they could get a row. Without a row, such a file cannot
+        // be awaited, so it spoils the copy. Its new look is requested for the sake of the next copy. Below a directory
+        // that has left its place, the path would mean another file.
         for (parent, name) in self.sightings.lookups.names() {
             if self.row_at(parent, &name)?.is_none_or(|(id, row)| self.lacks_file(id, &row))
                 && self.is_standing(parent)?
                 && let Some(path) =
-                    self.path_of_row(parent)?.map(|it| it.join(&name)).filter(existed)
+                    self.path_of_row(parent)?.map(|directory| directory.join(&name)).filter(existed)
             {
                 self.miss(&path)?;
                 self.ask_while_waiting(parent, &name)?;
@@ -119,16 +134,21 @@ impl Engine {
             let Some(path) = self.path_of_row(id)?.filter(existed) else { continue };
             match self.writers.reused.outdated(id) {
                 None => self.need(id, &path)?,
+                // The row still shows a deleted file, and so does not stand for the successor that existed.
                 Some(AtName::Successor) => self.miss(&path)?,
+                // The row's file was deleted before, and no complete one had its name.
                 Some(AtName::NothingComplete) => {}
             }
         }
         Ok(())
     }
 
-    /// As [`Self::observe`], for a file that existed at the moment of a copy and was not reported by then.
+    /// Takes in the look at a file that existed at the moment of a copy and was not reported by then. The copy needs
+    /// it, or is spoiled if it is gone.
     pub(in crate::engine) fn observe_needed(&mut self, look: Observation) -> Result<(), Fatal> {
         let path = look.path.clone();
+        // A file that is open, special or unreadable cannot be sent, perhaps never. If it spoiled copies, the database
+        // would never be sent either.
         let is_left_out =
             matches!(look.seen, Seen::Busy(_) | Seen::Special(_) | Seen::Unreadable(_));
         self.observe(look)?;
@@ -145,11 +165,12 @@ impl Engine {
         row.seen.is_none() || self.writers.reused.outdated(id).is_some()
     }
 
-    /// The file of a row existed at the moment.
+    /// Notes that the file of a row existed at the moment of a copy.
     fn need(&mut self, id: LocalId, path: &RelPath) -> Result<(), Fatal> {
         let is_file = |row: &Placed| row.seen.is_some() && !row.is_seen_directory();
         let Some(row) = self.row(id)?.filter(is_file) else { return Ok(()) };
-        // An upload may have been sent under a temporary name.
+        // A file is needed only if the log lacks it at this path. That includes a renamed one, since an upload may have
+        // been sent under a temporary name. A mere edit is not, and databases do not wait for each other.
         let place = self.place_of(&row)?;
         let is_new = row.base.is_none_or(|base| base.view.place != place)
             || self.writers.reused.is_successor(id);
@@ -159,9 +180,10 @@ impl Engine {
         Ok(())
     }
 
-    /// A file or directory existed at the moment, and no row stands for all of it.
+    /// Spoils the copies because a file or directory existed at their moment, and no row stands for all of it.
     pub(in crate::engine) fn miss(&mut self, path: &RelPath) -> Result<(), Fatal> {
-        // It may be too late to learn which of the two it was. The patterns for files match directories too.
+        // SQLite's side files and ignored paths are never sent, so no copy needs them. It may be too late to learn
+        // whether the path was a file or a directory, but the patterns for files match directories too.
         if !self.is_side_file(path) && self.ignored_here(path, true)?.is_none() {
             self.spoil_copies(path);
         }
@@ -173,18 +195,18 @@ impl Engine {
         self.writers.needed.by_database.values().any(|needs| needs.files.contains(&id))
     }
 
-    /// Files at or below a path may have gone unseen.
+    /// Spoils the copies that may name files at or below a path, because such files may have gone unseen.
     pub(in crate::engine) fn spoil_copies(&mut self, path: &RelPath) {
         self.writers.needed.at(path).for_each(|needs| needs.spoil(path, self.clock.now_ms));
     }
 
-    /// The file of a row can no longer be sent.
+    /// Spoils the copies that need the file of a row, because it can no longer be sent.
     pub(super) fn lose_needed(&mut self, id: LocalId) -> Result<(), Fatal> {
         if self.is_needed(id) {
             let path = self.path_of_row(id)?.unwrap_or_default();
             let all = self.writers.needed.by_database.values_mut();
-            all.filter(|it| it.files.contains(&id))
-                .for_each(|it| it.spoil(&path, self.clock.now_ms));
+            all.filter(|needs| needs.files.contains(&id))
+                .for_each(|needs| needs.spoil(&path, self.clock.now_ms));
         }
         Ok(())
     }
@@ -195,6 +217,7 @@ impl Engine {
         let lingers = self.can_save_copy(id, since_ms)?;
         if lingers {
             self.writers.needed.lingering.insert(id, since_ms);
+            // The row goes on as if the file were there, so it must not wait for a look at it.
             self.pending.end_look(id);
             self.writers.reused.outdate(id);
         }
@@ -206,18 +229,20 @@ impl Engine {
         self.writers.needed.lingering.contains_key(&id) && self.is_needed(id)
     }
 
-    /// Whether a row is or contains a needed file whose bytes are still at hand.
+    /// Whether a row is or contains a needed file whose bytes are still at hand, and has not lingered too long.
     fn can_save_copy(&self, id: LocalId, since_ms: u64) -> Result<bool, Fatal> {
         let now_ms = self.clock.now_ms;
         let all = self.writers.needed.by_database.values();
-        for needs in all.filter(|it| now_ms < since_ms + LINGER_MS + it.spoiled_for_ms()) {
+        for needs in all.filter(|needs| now_ms < since_ms + LINGER_MS + needs.spoiled_for_ms()) {
+            // A file can only save itself. A directory lingers for any needed file below it.
             let files = if self.is_no_directory(id)? {
                 needs.files.range(id..=id)
             } else {
                 needs.files.range(..)
             };
             for &file in files {
-                // A small file leaves the queue if its bytes are not in memory.
+                // In these states the bytes are in memory, open for an offer, or sent. A small file leaves the queue if
+                // its bytes are not in memory.
                 let is_at_hand = self.pending.is_queued(file)
                     || self.pending.is_offered(file)
                     || self.pending.is_in_flight(file);
@@ -245,7 +270,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Takes in the deletions at or below a path now, because a flush has to wait for them.
+    /// Takes in the deletions at or below a path now, because a flush has to wait for them. That costs the copies that
+    /// need those files.
     pub(in crate::engine) fn end_lingering(&mut self, below: &RelPath) -> Result<(), Fatal> {
         for id in self.writers.needed.lingering.clone().into_keys() {
             if let Some(path) = self.path_of_row(id)?.filter(|path| path.overlaps(below)) {
@@ -278,6 +304,7 @@ impl Engine {
                 "{database}: its last copy may refer to {cause}, which could not be sent in time"
             ),
         );
+        // Any user may read an alarm, so it names no file.
         let text = format!(
             "a SQLite database on {} was not sent for over 30 s, because files in its writer's directory keep being \
              deleted before they can be sent; `pickbox status` there names one. If the database does not refer to \

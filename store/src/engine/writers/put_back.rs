@@ -1,7 +1,7 @@
-//! Takes back the changes of this disk in a directory of another writer.
+//! Takes back the changes of this disk in a directory of another writer (a *fence*), which the log would refuse.
 //!
-//! The changed file is kept first. Then its row gets a base that equals the disk, so the comparison finds the log ahead,
-//! and placing does the rest with all its care for open files and databases.
+//! The changed file is *set aside* first: it is kept outside the folder. Then its row gets a base that equals the disk,
+//! so the comparison finds the log ahead, and placing does the rest with all its care for open files and databases.
 
 use pickbox_fs::Found;
 use pickbox_raft_core::ids::Index;
@@ -20,6 +20,19 @@ use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
 use crate::sqlite::placing::recover;
 
+/// Why a change cannot be taken back yet. The row is looked at again later.
+#[derive(Clone, Copy, Debug)]
+enum PutBackDelay {
+    /// A halt stops placing. The file would stay, and be kept again with each edit.
+    Halted,
+    /// It is still being found out whether a user wrote the file, or an interrupted patch of the daemon.
+    AuthorUnknown,
+    /// It is a database that a program is writing, or that has just been rolled back.
+    BusyDatabase,
+    /// The disk has refused to keep the change. Placing would destroy its only copy.
+    NotKept,
+}
+
 /// An id that the log never gives. A file with such a base counts as deleted there.
 fn never_logged(row: LocalId) -> FileId {
     FileId { epoch: u32::MAX, index: Index::new(row.get()), ordinal: 0 }
@@ -35,6 +48,7 @@ impl Engine {
         if self.writers.fences.all().is_empty() {
             return Ok(None);
         }
+        // Both ends count: a move out of the directory changes it as much as a move into it.
         let logged = row.base.as_ref().map_or(Ok(None), |base| self.index.path_of(base.id))?;
         let paths = [logged, self.path_as_proposed(row)?];
         Ok(paths.iter().flatten().find_map(|path| self.writers.fence_at(path, reach)).cloned())
@@ -51,6 +65,7 @@ impl Engine {
                 names.push(row.name);
                 self.file_of(row.parent)?.map_or(Ok(None), |file| self.path_of_file(file))?
             };
+            // A directory that the log does not have yet gives no path, so the walk goes on above it.
             match (top, self.row(row.parent)?) {
                 (None, Some(above)) if row.parent != LocalId::QUARANTINE => row = above,
                 (top, _) => return Ok(top.map(|top| top.join_all(names.iter().rev()))),
@@ -61,11 +76,14 @@ impl Engine {
 
     /// The directory of another writer that the proposal of a row would change.
     fn crossed_by(&self, row: &Placed, decision: &Decision) -> Result<Option<Fence>, Fatal> {
-        let was_directory = row.base.as_ref().is_some_and(|it| it.view.body == Body::Directory);
+        let was_directory = row.base.as_ref().is_some_and(|base| base.view.body == Body::Directory);
         match decision {
+            // Moving a directory also moves a writer's directory below it.
             Decision::Propose(parts) if was_directory && parts.place == Part::Change => {
                 self.fence_of(row, Reach::Tree)
             }
+            // Deleting a directory concerns a writer's directory below it only if the log has that one. A rule may name
+            // a path that does not exist.
             Decision::Delete if was_directory => match self.fence_of(row, Reach::Tree)? {
                 Some(fence) if self.index.resolve(&fence.path)?.is_some() => Ok(Some(fence)),
                 _ => self.fence_around(row),
@@ -75,7 +93,8 @@ impl Engine {
         }
     }
 
-    /// Takes the change of a row back if another node is its writer, and returns whether it is.
+    /// Takes the change of a row back if another node is its writer. Returns whether that is so, even if the work has
+    /// to wait: the caller must then not send the change.
     pub(in crate::engine) fn put_back(
         &mut self,
         id: LocalId,
@@ -84,17 +103,20 @@ impl Engine {
     ) -> Result<bool, Fatal> {
         let is_change =
             matches!(decision, Decision::Create | Decision::Propose(_) | Decision::Delete);
+        // While the start replays the log, the writers may be those of the past. All rows are compared afterwards.
         if !is_change || !self.is_live() {
             return Ok(false);
         }
         let refused = self.writers.refused.remove(&id);
+        // The log also refuses changes that cross a fence only by their effects, which this node cannot foresee.
         let Some(fence) = self.crossed_by(row, decision)?.or(refused) else { return Ok(false) };
 
         if row.seen.is_some() && self.abandoned_by(row)?.is_some() {
             // The directory above it is gone, so this is no move, and the file has to be found first.
             return self.check_directory_of(id).map(|()| true);
         }
-        // Commits in a write-ahead log leave the time of their database alone, so they look like the damage of a power outage.
+        // Damage from a power outage is no user's change, and is just repaired. But commits in a write-ahead log leave
+        // the time of their database alone, so they look like such damage. A database that may have side files is kept.
         if let Some(file) = self.suspect(row)?
             && !Found::from(self.dir(row.parent))
                 .may_be(|dir| !self.side_files_of(dir, &row.name).is_empty())
@@ -109,25 +131,39 @@ impl Engine {
             Decision::Propose(parts) if parts.place == Part::Change => ("moved", false),
             _ => ("attributes", false),
         };
-        let is_in_place = matches!(decision, Decision::Propose(parts) if parts.content == Part::Change && parts.place != Part::Change);
+        let is_in_place = matches!(
+        decision,
+        Decision::Propose(parts) if parts.content == Part::Change && parts.place != Part::Change
+        );
+        // The daemon patches large files of a service in place. One that a crash left half patched has only blocks of
+        // the log, so there is nothing to keep or to report.
         let is_half_patched =
             if is_in_place { self.is_half_patched(id, row)? } else { Some(false) };
-        let is_users = is_half_patched == Some(false);
-        // Without the right to place, the file would stay and be kept again with each edit.
-        if !self.may(Activity::Place)
-            || is_half_patched.is_none()
-            || is_users && has_bytes && self.is_busy_database(id, row, &fence)?
-            || is_users && !self.set_aside_row(id, row, what, has_bytes)?
-        {
+        let is_by_user = is_half_patched == Some(false);
+        let delay = if !self.may(Activity::Place) {
+            Some(PutBackDelay::Halted)
+        } else if is_half_patched.is_none() {
+            Some(PutBackDelay::AuthorUnknown)
+        } else if is_by_user && has_bytes && self.is_busy_database(id, row, &fence)? {
+            Some(PutBackDelay::BusyDatabase)
+        } else if is_by_user && !self.set_aside_row(id, row, what, has_bytes)? {
+            Some(PutBackDelay::NotKept)
+        } else {
+            None
+        };
+        if let Some(reason) = delay {
+            log::debug!("event=put_back_delayed row={id:?} reason={reason:?}");
             self.await_look(id, row, self.clock.now_ms + LOOK_MS)?;
             return Ok(true);
         }
         self.writers.busy_databases.remove(&id);
-        if is_users {
+        if is_by_user {
             self.report_set_aside(&fence);
         }
         self.pending.forget_deletion(id);
+        // A deleted file loses its row, so the log's file counts as not placed yet and comes back.
         let Some(view) = actual else { return self.set_row(id, None).map(|()| true) };
+        // A new file gets a base that the log does not have, so placing removes it.
         let file = row.base.as_ref().map_or(never_logged(id), |base| base.id);
         let base = Some(Base::superseded(file, view));
         self.set_row(id, Some(&Placed { base, hold: None, ..row.clone() }))?;
@@ -143,8 +179,11 @@ impl Engine {
         fence: &Fence,
     ) -> Result<bool, Fatal> {
         let found = self.open_database(row);
+        // A file that cannot be examined may be a database, so it waits too.
         let Found::Present((dir, database)) = found else { return Ok(found.may_exist()) };
         if matches!(database.state(&dir).programs, Programs::Absent | Programs::ReadOnly) {
+            // No program is writing. If a dead one has left a journal, that is rolled back first, and the changed file
+            // needs another look.
             return Ok(recover(&dir, &database));
         }
         if self.writers.busy_databases.insert(id) {
@@ -154,22 +193,26 @@ impl Engine {
         Ok(true)
     }
 
-    /// Takes back the edit of a file that was displaced meanwhile. Once that is kept, the file is done with.
+    /// Takes back the edit of a displaced file: a former version that a program wrote to after the daemon had moved it
+    /// out of the folder. Returns whether another node is its writer, so that the edit must not be sent.
     pub(in crate::engine) fn put_back_displaced(
         &mut self,
         id: LocalId,
         row: &Placed,
     ) -> Result<bool, Fatal> {
         let refused = self.writers.refused.remove(&id);
-        let Some(fence) = self.fence_around(row)?.or(refused).filter(|_| self.is_live()) else {
+        let Some(fence) = self.fence_around(row)?.or(refused) else { return Ok(false) };
+        if !self.is_live() {
+            // The writers may still be those of the past.
             return Ok(false);
-        };
+        }
         self.pending.unqueue(id);
         let mut row = row.clone();
         if let Some(body) = row.seen.as_ref().and_then(|seen| seen.body.clone())
             && self.set_aside_row(id, &row, "changed", true)?
             && let Some(base) = &mut row.base
         {
+            // The edit is kept, so the file counts as unedited now and can leave the quarantine.
             base.view.body = body;
             self.report_set_aside(&fence);
             self.set_row(id, Some(&row))?;
@@ -177,7 +220,8 @@ impl Engine {
         Ok(true)
     }
 
-    /// Fails the flushes that may have been waiting for the change, or else the next one.
+    /// Fails the flushes that may have been waiting for the change, since their success would claim that it is
+    /// replicated. Unless one of them was of more than the writer's directory, the next such flush fails too.
     fn report_set_aside(&mut self, fence: &Fence) {
         let answer = self.set_aside_answer(&fence.path);
         if !self.clients.barriers.flushes.give_up_at(&fence.path, &answer) {
@@ -188,6 +232,8 @@ impl Engine {
     /// The answer to a flush above a directory in which changes were set aside since the last one. As with `fsync`, it is
     /// given once.
     pub(in crate::engine) fn unreported_answer(&mut self, below: &RelPath) -> Option<Answer> {
+        // A flush of just that directory is exempt: a host makes one before it becomes the writer, to set its stale
+        // changes aside. The top of the folder has nothing above it, so there it counts.
         let is_above = |path: &RelPath| path.is_within(below) && (path != below || below.is_root());
         let lost: Vec<_> = self.writers.unreported.extract_if(.., is_above).collect();
         lost.first().map(|path| self.set_aside_answer(path))

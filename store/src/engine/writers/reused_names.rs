@@ -1,9 +1,13 @@
-//! Names in a writer's directory whose file was deleted, and that a program uses again.
+//! Names in a directory of this writer whose file was deleted, and that a program uses again.
 //!
-//! The *successor* gets the row of the deleted file, as if it had overwritten it. For a database they are two files,
-//! though: older versions may name the first, and newer ones the second. So a copy needs a successor like any new file.
-//! In the directory of a service, a successor also waits like a deletion, and goes into one change with the database.
-//! Elsewhere it keeps its turn, because the other hosts may serve those files.
+//! The new file, the *successor*, gets the row of the deleted file, as if it had overwritten it. For a SQLite database
+//! beside them they are two files, though: older versions may name the first, and newer ones the second. So a copy of
+//! the database *needs* a successor like any new file: it is not sent without it. In the directory of a service, a
+//! successor also waits like a deletion, and goes into one change with the database. Elsewhere it keeps its turn,
+//! because the other hosts may serve those files.
+//!
+//! The row of a deleted file *lingers* while a copy needs that file and its bytes can still be sent (`needed_files`). A
+//! *draft* is the next proposal while it is put together.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,32 +23,35 @@ use crate::placed::{LocalId, Placed};
 /// What the last look found at the name of a row that still shows a deleted file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AtName {
+    /// No file, or none that could be read yet.
     NothingComplete,
+    /// A new file, which the row does not show yet.
     Successor,
 }
 
 /// The rows whose file was deleted since the log last got them.
 #[derive(Debug, Default)]
 pub(super) struct ReusedNames {
-    /// Those that still show the deleted file.
+    /// The rows that still show the deleted file.
     outdated: BTreeMap<LocalId, AtName>,
-    /// Those that show a successor.
+    /// The rows that show a successor.
     successors: BTreeSet<LocalId>,
-    /// The successors that came too late for the last draft.
+    /// The successors that came too late for the last draft. What that has of their rows is the former file.
     undrafted: BTreeSet<LocalId>,
 }
 
 impl ReusedNames {
-    /// `None` unless the row shows a deleted file.
+    /// What is at the name of a row that still shows a deleted file; `None` for any other row.
     pub(super) fn outdated(&self, id: LocalId) -> Option<AtName> {
         self.outdated.get(&id).copied()
     }
 
+    /// Notes that the file that a row shows is deleted.
     pub(super) fn outdate(&mut self, id: LocalId) {
         self.outdated.entry(id).or_insert(AtName::NothingComplete);
     }
 
-    /// A row shows what is on the disk again.
+    /// Notes that a row shows what is on the disk again.
     pub(super) fn update(&mut self, id: LocalId) {
         self.outdated.remove(&id);
     }
@@ -61,7 +68,7 @@ impl ReusedNames {
         self.undrafted.clear();
     }
 
-    /// The log has a change of a row. Returns false if that was about the file before its successor.
+    /// Notes that the log has a change of a row. Returns false if that was about the file before its successor.
     pub(super) fn landed(&mut self, id: LocalId) -> bool {
         let is_current = !self.is_undrafted(id);
         if is_current {
@@ -91,8 +98,9 @@ impl Engine {
         let Some((id, row)) = self.row_at(parent, name)? else { return Ok(()) };
         // A directory that was swapped with another one turns up elsewhere, with its files.
         let is_swapped = row.is_seen_directory() && hint.has(Hint::PAIRED);
+        // The event comes only once, so a deletion that an earlier look has reported counts too.
         let is_deleted =
-            hint.shows_deletion() && !is_swapped || self.writers.reused.outdated(id).is_some();
+            (hint.shows_deletion() && !is_swapped) || self.writers.reused.outdated(id).is_some();
         if is_deleted && self.own_directory(id)?.is_some() {
             self.writers.reused.outdated.insert(id, AtName::NothingComplete);
             if !self.lingers(id)? {
@@ -102,15 +110,17 @@ impl Engine {
         Ok(())
     }
 
-    /// Something was seen at the name of a row. Returns whether it is left for a later look, since the row lingers.
+    /// Notes that something was seen at the name of a row. Returns whether it is left for a later look, because the row
+    /// still has to send the deleted file that a copy needs.
     pub(in crate::engine) fn defers_successor(&mut self, id: LocalId, kind: Kind) -> bool {
         let Some(at_name) = self.writers.reused.outdated.get_mut(&id) else { return false };
         *at_name = AtName::Successor;
-        // The entries of a directory are reported only once.
+        // A directory cannot wait: its entries are reported only once, and need its row.
         kind != Kind::Directory && self.is_needed(id)
     }
 
-    /// A row takes in what was seen at its name. Returns the hint with the deletion that an earlier look has reported.
+    /// Notes a successor, if that is what a row is about to take in. Returns the hint with the deletion that an earlier
+    /// look has reported.
     pub(in crate::engine) fn note_successor(
         &mut self,
         id: LocalId,
@@ -119,6 +129,7 @@ impl Engine {
         hint: Hint,
     ) -> Result<Hint, Fatal> {
         let is_outdated = self.writers.reused.outdated.remove(&id).is_some();
+        // The same file is at its name again. After a creation it is a new one, even if it looks the same.
         let is_back = is_unchanged && !hint.has(Hint::CREATED);
         if (is_outdated || row.seen.is_none()) && !is_back {
             self.row_loses_file(id)?;
@@ -127,12 +138,14 @@ impl Engine {
         Ok(if is_outdated { hint.with(Hint::WENT) } else { hint })
     }
 
-    /// A new file takes the place of a deleted one.
+    /// Notes that a new file takes the place of a deleted one.
     pub(in crate::engine) fn succeed(&mut self, id: LocalId) -> Result<(), Fatal> {
         if self.own_directory(id)?.is_none() {
             return Ok(());
         }
         self.writers.reused.successors.insert(id);
+        // A proposal in flight has the former file, so its commit must not count for the successor. And one that goes
+        // with the databases must not slip into a draft whose order is decided already.
         if self.pending.is_in_flight(id) || self.goes_with_databases(id)? {
             self.writers.reused.undrafted.insert(id);
         }
@@ -149,11 +162,15 @@ impl Engine {
             return Ok(false);
         }
         let Some((row, path)) = self.row(id)?.zip(self.path_of_row(id)?) else { return Ok(false) };
-        let mut services = self.index.rules().writers().filter(|(_, it)| it.lock.is_some());
+        let mut services = self.index.rules().writers().filter(|(_, writer)| writer.lock.is_some());
+        // Without a base, the log has no former file that a database could name.
         Ok(row.base.is_some()
+            // The entries of a directory would have to wait with it.
             && row.seen.is_some_and(|seen| seen.stat.kind == Kind::File)
+            // Outside a service, other hosts may be serving the file.
             && services.any(|(directory, _)| path.is_within(&directory))
-            // A database waits for other files, so those must not depend on this one or on its room.
+            // A database waits for other files, so those must not depend on this one. They would if it filled the
+            // outbox, if it held their ignore rules, or through the order within a git repository.
             && self.has_room_to_wait(id)
             && !is_ignore_file(&row.name)
             && self.repository_of_row(id)?.is_none())

@@ -1,4 +1,4 @@
-//! The requests that read and change the records of the services.
+//! The requests that read and change the records of the services: the admin's order for each, and its last turns.
 
 use pickbox_types::op::Op;
 use pickbox_types::requests::{Answer, Query, Request};
@@ -10,12 +10,13 @@ use crate::engine::outbound::api_write::ApiWrite;
 use crate::engine::state::Engine;
 
 impl Engine {
-    /// Accepts a change. A refusal for the level needs a fresh read, since another node may just have raised it.
+    /// Accepts the change of a service. If the cluster's level seems too low for it, the node first catches up with the
+    /// log by a fresh read, since another node may just have raised the level.
     pub(in crate::engine) fn service_change_request(
         &mut self,
         request: Request,
     ) -> Result<(), Fatal> {
-        if matches!(&request.query, Query::ChangeService(it) if self.index.level() < it.action.level())
+        if matches!(&request.query, Query::ChangeService(change) if self.index.level() < change.action.level())
         {
             return self.read(request);
         }
@@ -43,8 +44,11 @@ impl Engine {
         change: &ServiceChange,
     ) -> Result<Option<ServiceRefusal>, Fatal> {
         if self.index.level() < change.action.level() {
+            // Members with a former version could not apply the change.
             return Ok(Some(ServiceRefusal::NeedsUpgrade));
         }
+        // A new service in a linked, mounted or ignored directory would start on a standby without its data. The log
+        // cannot see this disk. Other changes pass, so that such a service can still be stopped or removed.
         let ServiceAction::Add(_) = change.action else { return Ok(None) };
         let why = self.why_unreplicated(&change.directory)?;
         Ok(why.map(|why| ServiceRefusal::Rule(RuleRefusal::Unreplicated(why))))

@@ -1,7 +1,9 @@
-//! Keeps what this host has written in a directory of another writer, in `discarded/writer/TIME/`.
+//! Keeps what this host has written in a directory of another writer, in `discarded/writer/TIME/`, before the cluster's
+//! versions replace it. It may be the only copy, as after a takeover.
 //!
 //! Such a *set* has the list `changes`, and the files below `files/` at their paths. A file gets a second name there
-//! while it is still in the folder, so it is kept at once whatever its size, and a database has its log beside it.
+//! while it is still in the folder, so it is kept at once whatever its size, and a database has its log beside it. A
+//! set *is a problem* if it raises an alarm until the admin has dealt with it.
 
 use std::path::PathBuf;
 
@@ -51,6 +53,7 @@ fn lacks_contents(set: &Name) -> bool {
     set.as_bytes().ends_with(WITHOUT_CONTENTS.as_bytes())
 }
 
+/// Opens a directory, and creates it if it is missing. It is private, since it may hold the files of any user.
 pub(in crate::engine) fn directory(above: &Dir, name: &Name) -> Result<Dir, FolderError> {
     match above.open_dir(name) {
         Err(FolderError::Absent(_)) => above.mkdir(name, 0o700),
@@ -71,11 +74,14 @@ pub(in crate::engine) fn keep(
 ) -> Result<(), FolderError> {
     let stat = from.stat(name)?;
     match from.link(name, to, kept) {
+        // An earlier attempt has kept this very file.
         Err(FolderError::Exists(_)) if to.stat(kept)?.same_inode(&stat) => Ok(()),
+        // The kernel may refuse a link to another user's file, and some file systems have none.
         Err(FolderError::Blocked { .. } | FolderError::Other { .. }) if stat.kind == Kind::File => {
             let original: File = from.open_read(name)?;
             let target: File = to.create_new(kept)?;
             let copied = copy(&original, &target, stat.size).map_err(|error| failure(to, &error));
+            // A part of a file must not pass for the whole.
             copied.inspect_err(|_| drop(to.unlink(kept)))
         }
         Err(FolderError::Blocked { .. }) if stat.kind == Kind::Symlink => {
@@ -85,10 +91,13 @@ pub(in crate::engine) fn keep(
     }
 }
 
+/// Appends a line to the list of a set.
 fn note(set: &Dir, line: &str) -> Result<(), FolderError> {
     let list = set.open_ours(&made(LIST)).or_else(|_| set.create_new(&made(LIST)))?;
-    let written =
-        list.stat().map_err(Into::into).and_then(|it| list.write_all_at(line.as_bytes(), it.size));
+    let written = list
+        .stat()
+        .map_err(Into::into)
+        .and_then(|stat| list.write_all_at(line.as_bytes(), stat.size));
     written.map_err(|error| failure(set, &error))
 }
 
@@ -96,6 +105,7 @@ pub(in crate::engine) fn names(dir: &Dir) -> Result<Vec<Name>, FolderError> {
     dir.list()?.map(|entry| Ok(entry?.name)).collect()
 }
 
+/// Removes an entry, with at most `levels` levels of directories. A symlink is removed, not followed.
 pub(in crate::engine) fn remove_tree(
     dir: &Dir,
     name: &Name,
@@ -120,7 +130,7 @@ fn listed_changes(set: &Dir) -> Result<Vec<String>, FolderError> {
 /// Whether a line of a list is about a directory, or a path in it.
 fn is_change_in(line: &str, directory: &RelPath) -> bool {
     let rest = line.split_once(' ').and_then(|(_, path)| path.strip_prefix(&directory.to_string()));
-    directory.is_root() || rest.is_some_and(|it| it.is_empty() || it.starts_with('/'))
+    directory.is_root() || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// Removes the entry at the end of a chain of names, and then the directories of the chain that are empty.
@@ -156,6 +166,8 @@ impl Engine {
         let is_in_service = self.index.services().position_above(&path).is_some();
         let is_filled = row.seen.as_ref().is_some_and(|seen| seen.stat.size > 0);
         let has_contents = has_bytes && is_leaf && is_filled;
+        // In a service, a change without bytes loses no data, and package scripts make such changes on every standby. A
+        // database in use has bytes, although they are kept only later.
         let is_problem = !is_in_service || has_contents || what == KEPT_WHEN_CLOSED;
         let mut attempt = |is_new| {
             let set = self.open_set(is_new, is_problem)?;
@@ -164,10 +176,13 @@ impl Engine {
             }
             note(&set, &format!("{what} {path}\n"))
         };
+        // The open set may have an earlier version at this path, or a file where a directory is needed. Nothing that is
+        // kept is overwritten, so the change begins a new set.
         let kept = attempt(false).or_else(|error| match error {
             FolderError::Exists(_) | FolderError::NotDirectory(_) => attempt(true),
             other => Err(other),
         });
+        // The next checkpoint has to sync the set, which is outside the directories that it knows as changed.
         self.lifecycle.unsynced.insert_all();
         if self.may_log() {
             match &kept {
@@ -181,8 +196,9 @@ impl Engine {
     /// Keeps the file of a row at `path` in a set, with the side files of a database.
     fn keep_in(&mut self, set: &Dir, row: &Placed, path: &RelPath) -> Result<(), FolderError> {
         let (above, name) = path.split().ok_or_else(|| FolderError::WrongKind(path.clone()))?;
-        let to =
-            above.names().try_fold(directory(set, &made(FILES))?, |at, it| directory(&at, &it))?;
+        let to = above
+            .names()
+            .try_fold(directory(set, &made(FILES))?, |at, name| directory(&at, &name))?;
         let from = self.dir(row.parent)?;
         // Another file may have taken the name. The file of the row would count as kept then, wherever it is.
         let has_its_name = || match (&row.seen, from.stat(&row.name)?) {
@@ -192,9 +208,10 @@ impl Engine {
         has_its_name()?;
         keep(&from, &row.name, &to, &name)?;
         has_its_name()?;
-        // SQLite makes the shared memory anew, and would share it with the live database otherwise.
+        // The commits of a database may be in its side files. Only the shared memory (`-shm`) is left out: SQLite makes
+        // it anew, and would share it with the live database otherwise.
         let side_files = self.side_files_of(&from, &row.name);
-        for side in side_files.iter().filter(|it| !it.as_bytes().ends_with(b"-shm")) {
+        for side in side_files.iter().filter(|side| !side.as_bytes().ends_with(b"-shm")) {
             match keep(&from, side, &to, side) {
                 Err(FolderError::Absent(_)) => {}
                 other => other?,
@@ -203,40 +220,46 @@ impl Engine {
         Ok(())
     }
 
-    /// The set for a change. The admin may have deleted the last one.
+    /// The set for a change: the open one if it fits, or else a new one. The admin may have deleted the open one, so it
+    /// is made again if necessary.
     fn open_set(&mut self, is_new: bool, is_problem: bool) -> Result<Dir, FolderError> {
         let sets = directory(&self.disk.state.child(DISCARDED)?, &made(SETS))?;
         let now_ms = self.clock.now_ms;
-        let open = self.writers.set.as_mut().filter(|it| !is_new && now_ms < it.used_ms + PAUSE_MS);
-        // A deleted set that was a problem must not come back as one.
+        let open =
+            self.writers.set.as_mut().filter(|open| !is_new && now_ms < open.used_ms + PAUSE_MS);
+        // A problem must not hide in a set that raises no alarm. A harmless change may join any set, but must not bring
+        // back a deleted one that was a problem.
         let fits = |set: &Name| match (is_problem, lacks_contents(set)) {
             (true, lacks) => !lacks,
             (false, lacks) => lacks || sets.look(set).may_exist(),
         };
-        if let Some(open) = open.filter(|it| fits(&it.name)) {
+        if let Some(open) = open.filter(|open| fits(&open.name)) {
             open.used_ms = now_ms;
             return directory(&sets, &open.name);
         }
         let mut former = names(&sets)?;
         former.sort_unstable();
-        let (empty, full): (Vec<_>, Vec<_>) = former.iter().partition(|it| lacks_contents(it));
+        let (empty, full): (Vec<_>, Vec<_>) = former.iter().partition(|set| lacks_contents(set));
         for old in empty.iter().rev().skip(KEPT_WITHOUT_CONTENTS - 1) {
             remove_tree(&sets, old, DEPTH_MAX)?;
         }
-        if let Some(middle) =
-            full.get(KEPT_SETS).filter(|_| is_problem && full.len() >= 2 * KEPT_SETS)
+        // The oldest and the newest stay, so the one after the oldest makes room for a new problem.
+        if is_problem
+            && full.len() >= 2 * KEPT_SETS
+            && let Some(middle) = full.get(KEPT_SETS)
         {
             log::warn!("event=set_aside_deleted set={middle}");
             remove_tree(&sets, middle, DEPTH_MAX)?;
         }
         let time = time_name(self.wall_now_ms());
         let end = if is_problem { "" } else { WITHOUT_CONTENTS };
-        let mut free = (0..=former.len()).map(|it| Name::made(format!("{time}-{it:03}{end}")));
+        let mut free =
+            (0..=former.len()).map(|serial| Name::made(format!("{time}-{serial:03}{end}")));
         let name = free.find(|name| !former.contains(name)).unwrap_or_else(|| made(&time));
         directory(&sets, &self.writers.set.insert(OpenSet { name, used_ms: now_ms }).name)
     }
 
-    /// The directory of the sets, if there is one.
+    /// The directory of the sets, if there is one. It may be in the state directory or on the folder's mount.
     fn existing_sets(&self) -> Option<Dir> {
         let state = self.disk.state.dir().ok()?;
         let mut tops = [&state].into_iter().chain(self.disk.state.near().map(|(near, _)| near));
@@ -248,14 +271,15 @@ impl Engine {
     pub(in crate::engine) fn review_sets(&self, request: &LostRequest) -> Result<u64, FolderError> {
         let Some(sets) = self.existing_sets() else { return Ok(0) };
         let services = self.index.services().all();
-        // In a service, only contents count.
+        // Whether a line is a problem only through its kept file. In a service only contents count, except for a
+        // database that is still to be kept.
         let needs_files = |line: &String| {
             !line.starts_with(KEPT_WHEN_CLOSED)
-                && services.iter().any(|it| is_change_in(line, &it.directory))
+                && services.iter().any(|service| is_change_in(line, &service.directory))
         };
         let chain: Vec<_> = [made(FILES)].into_iter().chain(request.directory.names()).collect();
         let mut count = 0;
-        for name in names(&sets)?.iter().filter(|it| !lacks_contents(it)) {
+        for name in names(&sets)?.iter().filter(|set| !lacks_contents(set)) {
             let Some(set) = Found::from(sets.open_dir(name)).known()? else { continue };
             let (own, others): (Vec<_>, Vec<_>) = listed_changes(&set)?
                 .into_iter()
@@ -265,6 +289,7 @@ impl Engine {
                 continue;
             }
             prune(&set, &chain)?;
+            // The set goes if it has no file left, and no other line is a problem by itself.
             if !set.look(&made(FILES)).may_exist() && others.iter().all(needs_files) {
                 remove_tree(&sets, name, DEPTH_MAX)?;
             }
@@ -275,8 +300,10 @@ impl Engine {
     /// The alarm that lasts until the admin has removed the sets.
     pub(in crate::engine) fn set_aside_alarm(&self) -> Option<Alarm> {
         let sets = self.existing_sets()?;
+        // At most `KEPT_WITHOUT_CONTENTS` sets are harmless, so one more name finds a problem if there is any. A
+        // directory that cannot be read counts as one.
         let some = sets.first_names(KEPT_WITHOUT_CONTENTS + 1);
-        if !some.may_be(|names| names.iter().any(|it| !lacks_contents(it))) {
+        if !some.may_be(|names| names.iter().any(|set| !lacks_contents(set))) {
             return None;
         }
         let place = self.set_aside_path();

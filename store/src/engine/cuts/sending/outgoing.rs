@@ -1,4 +1,8 @@
 //! One cut on its way to the log: which of its files a majority holds, and which of its steps the log has.
+//!
+//! A cut is proposed only when a majority holds each of its files, so that it survives the loss of this host. Until
+//! then each file has an *offer*, by which the peers fetch it, and which also computes its hash. The steps then go to
+//! the log in *parts*, one to an entry, and take effect together with the last.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,19 +27,20 @@ pub(super) struct OutgoingCut {
     token: Index,
     paused_ms: Option<u64>,
     number: u64,
-    /// An offered file has the content [`UNREADABLE`] until it is held.
+    /// An offered file has the placeholder [`UNREADABLE`] as its content, until its offer has told the hash.
     steps: Vec<Step<Incoming>>,
+    /// Operations that go into the entry of the last part, because they keep or pin the cut before this one.
     companions: Vec<Op>,
     /// The number of steps that the log has collected.
     collected: usize,
     offers: BTreeMap<Ticket, CutOffer>,
     /// The offers that no majority holds.
     awaited: BTreeSet<Ticket>,
-    /// For some of those, the nodes that have no room for them.
+    /// For some awaited offers, the nodes that have no room for them.
     full_nodes: BTreeMap<Ticket, BTreeSet<NodeId>>,
     /// The hashes of the offers, as far as they are known.
     contents: BTreeSet<ContentId>,
-    /// Whether its last part was in a proposal.
+    /// Whether its last part was in a proposal. From then on it may take effect even if this host gives it up.
     is_proposed: bool,
     failure: Option<SendFailure>,
 }
@@ -43,11 +48,14 @@ pub(super) struct OutgoingCut {
 /// An offered file of a cut.
 #[derive(Debug)]
 struct CutOffer {
+    /// The position of its step in the cut.
     step: usize,
-    /// Of a file that is read in the folder. The content worker misses a write after which the mtime was restored.
+    /// The change time in the pause, of a file that is read in the folder instead of a copy. The content worker misses a
+    /// write after which the mtime was restored, but this shows it.
     ctime: Option<Time>,
     /// Whether the offer is a patch, so that the step has the version already.
     is_patch: bool,
+    /// The last majority that held it. It is empty until there was one.
     holders: Vec<NodeId>,
 }
 
@@ -72,6 +80,7 @@ impl OutgoingCut {
         let mut offers = BTreeMap::new();
         let mut steps = Vec::with_capacity(sealed.len());
         for (step, sealed) in sealed.into_iter().enumerate() {
+            // An empty file has nothing to fetch, and travels in its step.
             if let Step::Put { path, content: CutContent::File(file) } = &sealed
                 && file.stat.size > 0
             {
@@ -114,7 +123,7 @@ impl OutgoingCut {
         self.offers.keys().copied()
     }
 
-    /// The newest first, or each end would open an offer that is still queued.
+    /// The offers in the order in which to end them: the newest first, or each end would open one that is still queued.
     pub(super) fn tickets_to_end(&self) -> impl Iterator<Item = Ticket> {
         self.tickets().rev()
     }
@@ -145,16 +154,21 @@ impl OutgoingCut {
         &self.full_nodes
     }
 
-    /// A majority holds a file, which had this `stat` when it was read. The offer is dropped if another one keeps the
-    /// same content on the peers.
+    /// Notes that a majority holds a file, which had this `stat` when it was read, and enters its hash into its step.
     pub(super) fn held(&mut self, ticket: Ticket, part: &Part, stat: &Stat) {
         let Some(offer) = self.offers.get_mut(&ticket) else { return };
         let Some(Step::Put { content: new, .. }) = self.steps.get_mut(offer.step) else { return };
         let sent = Body::File { size: part.size, content: part.content };
+        // The offer of a patch tells the hash of the patch, but the step has to name the version that it leads to.
         let body = if offer.is_patch { new.body.clone() } else { sent };
         let is_first = offer.holders.is_empty();
-        let is_as_sealed =
-            if is_first { offer.ctime.is_none_or(|it| it == stat.ctime) } else { new.body == body };
+        // Bytes that were written after the pause would make the cut a state that never existed. The first report is
+        // checked by the change time, and later ones against the first.
+        let is_as_sealed = if is_first {
+            offer.ctime.is_none_or(|ctime| ctime == stat.ctime)
+        } else {
+            new.body == body
+        };
         if !is_as_sealed {
             return self.spoil(ticket);
         }
@@ -162,39 +176,41 @@ impl OutgoingCut {
         offer.holders = part.holders.iter().copied().collect();
         self.awaited.remove(&ticket);
         self.full_nodes.remove(&ticket);
+        // Another offer keeps the same content on the peers, so this one is not needed.
         if is_first && !self.contents.insert(part.content) {
             self.offers.remove(&ticket);
         }
     }
 
-    /// No majority holds a file any more.
+    /// Notes that no majority holds a file any more. No further part is proposed until one does.
     pub(super) fn await_again(&mut self, ticket: Ticket) {
         self.awaited.insert(ticket);
     }
 
-    /// The members have changed.
+    /// Waits again for the files whose holders are no majority now that the members have changed.
     pub(super) fn regroup(&mut self, quorum: &Quorum) {
         let short = self
             .offers
             .iter()
-            .filter(|(_, it)| !quorum.satisfied(|node| it.holders.contains(&node)));
+            .filter(|(_, offer)| !quorum.satisfied(|node| offer.holders.contains(&node)));
         self.awaited.extend(short.map(|(ticket, _)| *ticket));
     }
 
-    /// A node has no room for a file.
+    /// Notes that a node has no room for a file. That matters only while the file lacks its majority.
     pub(super) fn note_full(&mut self, ticket: Ticket, node: NodeId) {
         if self.awaited.contains(&ticket) {
             self.full_nodes.entry(ticket).or_default().insert(node);
         }
     }
 
-    /// A file has changed or cannot be read.
+    /// Fails the whole cut, because a file has changed or cannot be read. Without that file it would not be a true
+    /// state.
     pub(super) fn spoil(&mut self, ticket: Ticket) {
         let step = self.offers.get(&ticket).and_then(|offer| self.steps.get(offer.step));
         self.failure = step.map(|step| SendFailure::File(step.target().clone()));
     }
 
-    /// The log has collected a part.
+    /// Notes that the log has collected a part.
     pub(super) fn advance(&mut self, part: &CutPart) {
         self.collected += part.steps.len();
     }
@@ -209,6 +225,7 @@ impl OutgoingCut {
         let token = self.token;
         let number = self.number;
         let mut ops = vec![Op::Cut(CutPart { directory, token, number, offset, steps, is_last })];
+        // An earlier part changes no file, so the leader has no holders to check, and it needs no time.
         if !is_last {
             return CutEntry { ops, holders: None, wall_ms: None };
         }
@@ -217,11 +234,13 @@ impl OutgoingCut {
         CutEntry { ops, holders: self.holders(quorum), wall_ms: self.paused_ms }
     }
 
-    /// The nodes that hold all files. Each file has a majority, but it need not be the same one, and a proposal names
-    /// only one: then it is the smallest.
+    /// The holders that the proposal names, for the leader to check against the present members: those that have all
+    /// files. Each file has a majority, but it need not be the same one. If the common holders are too few, the
+    /// smallest majority stands for all. `None` if nothing was offered.
     fn holders(&self, quorum: &Quorum) -> Option<BTreeSet<NodeId>> {
         let all = || self.offers.values().map(|offer| &offer.holders);
-        let fewest: BTreeSet<_> = all().min_by_key(|it| it.len())?.iter().copied().collect();
+        let fewest: BTreeSet<_> =
+            all().min_by_key(|holders| holders.len())?.iter().copied().collect();
         let mut common = fewest.clone();
         common.retain(|node| all().all(|holders| holders.contains(node)));
         Some(if quorum.satisfied(|node| common.contains(&node)) { common } else { fewest })

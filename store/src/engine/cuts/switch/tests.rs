@@ -76,7 +76,7 @@ proptest! {
         let mut switch = Switch::default();
         let reported = settle(&mut switch, &mut standing);
         prop_assert!(reported.len() <= 2, "{reported:?}");
-        prop_assert!(!switch.is_under_way() && !switch.holds_single_files(&standing));
+        prop_assert!(!switch.is_under_way() && !switch.withholds_single_files(&standing));
         prop_assert_eq!(standing.is_cutting, standing.logged == CutMode::On);
     }
 
@@ -92,7 +92,7 @@ proptest! {
     #[test]
     fn single_files_wait_only_for_a_switch_that_can_end(mut standing in any_standing()) {
         let mut switch = Switch::default();
-        if switch.holds_single_files(&standing) {
+        if switch.withholds_single_files(&standing) {
             standing.is_whole |= standing.logged == CutMode::Failed;
             prop_assert_eq!(settle(&mut switch, &mut standing).first().copied(), Some(CutMode::On));
         }

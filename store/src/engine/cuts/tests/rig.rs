@@ -252,7 +252,7 @@ impl CutView for Host {
         self.now_ms
     }
 
-    fn holds(&self, condition: Condition<'_>) -> bool {
+    fn meets(&self, condition: Condition<'_>) -> bool {
         match condition {
             Condition::Live | Condition::MaySend | Condition::Writes(_) => true,
             Condition::HasAllOf(_) => self.has_all_files,
@@ -324,7 +324,9 @@ impl CutView for Host {
 
     fn read_entry(
         &mut self,
-        (_, _, stat): (&Dir, &Name, &Stat),
+        _: &Dir,
+        _: &Name,
+        stat: &Stat,
         body: Option<Body>,
         _: Option<&Seen>,
     ) -> Result<Result<Seen, Obstacle>, Fatal> {

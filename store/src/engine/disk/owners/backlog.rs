@@ -1,4 +1,8 @@
-//! The rows whose owners or ACLs are still to be corrected.
+//! The rows whose owners or ACLs are still to be corrected, because the numbers of this host's accounts have changed.
+//!
+//! A *search* goes through all rows page by page, and makes the wrong ones *due*. A row whose attempt does not finish
+//! is *delayed*. Delayed rows are tried again in rounds, so that a file that cannot be corrected does not keep the
+//! engine busy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +19,9 @@ const RETRY_MS: u64 = 1_000;
 pub(super) enum Delay {
     /// The file is being changed, or a look-up has no answer.
     Busy,
-    /// The file is right since this change time, and the row is older.
+    /// The file has been right since this change time, but the row does not show that yet. The row stays in the
+    /// backlog, since the notes that keep the correction from counting as an edit are dropped when the backlog is
+    /// empty.
     Unseen(Time),
     /// The file system refuses the correction.
     Failed(Errno),
@@ -26,6 +32,7 @@ pub(super) enum Delay {
 pub(super) struct Backlog {
     /// The last row that the search for wrong ones has passed; `None` if there is no search.
     searched: Option<LocalId>,
+    /// The rows to try at once.
     due: BTreeSet<LocalId>,
     delayed: BTreeMap<LocalId, Delay>,
     /// The delayed rows that this round has still to try.
@@ -34,6 +41,7 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
+    /// The row after which the search goes on, if there is a search.
     pub(super) fn searched(&self) -> Option<LocalId> {
         self.searched
     }
@@ -43,6 +51,8 @@ impl Backlog {
         self.searched = last;
     }
 
+    /// Makes a row due. A busy or failed one waits for its round, or each change of its row would cause another
+    /// attempt. An `Unseen` one is waiting for just such a change.
     pub(super) fn insert(&mut self, id: LocalId) {
         if !matches!(self.delayed.get(&id), Some(Delay::Busy | Delay::Failed(_))) {
             self.due.insert(id);
@@ -58,7 +68,7 @@ impl Backlog {
         !self.due.is_empty()
     }
 
-    /// The next row to correct.
+    /// The next row to correct. Due rows come before repeated attempts. A round begins only when the last one is over.
     pub(super) fn next(&mut self, now_ms: u64) -> Option<LocalId> {
         if self.retries.is_empty() && now_ms >= self.next_round_ms {
             self.retries.extend(self.delayed.keys());
@@ -67,7 +77,7 @@ impl Backlog {
         self.due.pop_first().or_else(|| self.retries.pop())
     }
 
-    /// Takes the result of an attempt.
+    /// Takes the result of an attempt: `None` if the row needs no further one.
     pub(super) fn tried(&mut self, id: LocalId, delay: Option<Delay>) {
         self.due.remove(&id);
         match delay {
@@ -89,6 +99,7 @@ impl Backlog {
         self.searched.is_some() || self.has_due()
     }
 
+    /// Whether there is something to do now, without waiting for the next round.
     pub(super) fn has_work(&self) -> bool {
         self.has_untried() || !self.retries.is_empty()
     }
@@ -97,6 +108,7 @@ impl Backlog {
         !self.has_untried() && self.delayed.is_empty()
     }
 
+    /// When the next round begins, if a row waits for it.
     pub(super) fn deadline(&self) -> Option<u64> {
         (!self.delayed.is_empty()).then_some(self.next_round_ms)
     }

@@ -10,16 +10,18 @@ use pickbox_types::owner::{Account, AccountKind, OwnerRule};
 use crate::engine::databases::reading::author_of_base;
 use crate::placed::{Placed, Seen};
 
-/// One way in which files use an account of the log.
+/// One way in which files use an account of the log. The same account has several uses if its files have different
+/// numbers on this disk.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum AccountUse {
-    /// It owns them, and has the number `held` on this disk.
+    /// The account owns the files, and they have the number `held` for it on this disk.
     Owner { kind: AccountKind, account: Account, held: u32 },
-    /// Their ACLs name it.
+    /// The ACLs of the files name the account.
     Listed { kind: AccountKind, who: Principal },
 }
 
 impl AccountUse {
+    /// The account, by its name or else by its number.
     pub(super) fn account(&self) -> (AccountKind, Principal) {
         match self {
             Self::Owner { kind, account, .. } => (*kind, account.principal()),
@@ -48,27 +50,38 @@ impl Census {
             .into_iter()
             .filter_map(|kind| self.owner_use(kind, row, seen))
             .collect();
+        // A list whose accounts are all missing is not on the disk. The row then has it among the attributes that the
+        // disk could not store, and it must be counted so that it is set when an account comes.
         if seen.xattrs.has_lists() || !seen.is_whole() {
             let lists = seen.attributes().xattrs.lists();
+            // A placeholder stands for an unknown name or a list that is too long, not for an account.
             let named = lists.named().filter(|(_, who)| !who.is_placeholder());
             uses.extend(named.map(|(kind, who)| AccountUse::Listed { kind, who: who.clone() }));
             uses.sort();
             uses.dedup();
         }
+        // A displaced file is a former version outside the folder, so its owner needs no correction.
         if row.is_displaced() { Vec::new() } else { uses }
     }
 
+    /// The use of a row's user or group, unless no change of this host's accounts could make it wrong.
     fn owner_use(&self, kind: AccountKind, row: &Placed, seen: &Seen) -> Option<AccountUse> {
         let account = seen.owner.as_ref()?.get(kind);
         let held = seen.stat.ids().get(kind);
+        if self.rule == OwnerRule::Own {
+            // This daemon sets no owners, so it could correct none.
+            return None;
+        }
+        if account.is_unnamed() {
+            // The row has a placeholder until the name service answers, and is counted when it gets the name.
+            return None;
+        }
         // A bare number that a program of this host chose means here whatever the host makes of it.
         let is_local = || {
             account.name().is_empty() && author_of_base(row).is_none_or(|author| author == self.me)
         };
-        if self.rule == OwnerRule::Own
-            || account.is_unnamed()
-            || held == account.id() && (held == 0 || is_local())
-        {
+        // Root has the number 0 on every host. A file that has 0 only in place of a missing account is counted.
+        if held == account.id() && (held == 0 || is_local()) {
             return None;
         }
         Some(AccountUse::Owner { kind, account: account.clone(), held })
@@ -87,14 +100,14 @@ impl Census {
         }
     }
 
-    /// Returns whether it is the first.
+    /// Counts one more row with a use. Returns whether it is the first.
     pub(super) fn add(&mut self, used: AccountUse) -> bool {
         let count = self.counts.entry(used).or_default();
         *count += 1;
         *count == 1
     }
 
-    /// Returns whether it was the last.
+    /// Counts one row less with a use. Returns whether it was the last.
     pub(super) fn remove(&mut self, used: &AccountUse) -> bool {
         debug_assert!(self.count(used) > 0, "{used:?} was not counted");
         if let Some(count @ 2..) = self.counts.get_mut(used) {

@@ -1,4 +1,9 @@
-//! Keeps the number that stands for a missing account from being sent when it turns up in another row.
+//! Keeps a number that only stands in for an account from being sent when it turns up on another file.
+//!
+//! If this host lacks an account of the log, its files have a *stand-in*: a number without a name, root's number, or
+//! the number of a renamed account. Their rows remember the real account. But the number also gets onto files whose
+//! rows do not know that, by a rename, a hard link or a new file in such a directory. Sent as it reads, it would take
+//! the file from its account on the other hosts. So these rows inherit the account from a row that knows it.
 
 use pickbox_types::name::RelPath;
 use pickbox_types::owner::{AccountKind, OwnerRule};
@@ -8,29 +13,32 @@ use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed, Seen};
 
-/// Takes over the account for which `other` has the same number.
+/// Gives `seen` the user or group of `other`, if both files have the same number for it on this disk.
 fn inherit(kind: AccountKind, seen: &mut Seen, other: &Seen) {
     let Some((owner, theirs)) = seen.owner.as_mut().zip(other.owner.as_ref()) else { return };
     let account = theirs.get(kind);
-    if other.stat.ids().get(kind) == seen.stat.ids().get(kind)
-        && account.id() != 0
-        && !account.is_unnamed()
-        && account.principal() != owner.get(kind).principal()
-    {
+    let has_same_number = other.stat.ids().get(kind) == seen.stat.ids().get(kind);
+    // Root is never missing, and a placeholder for a name that is not known yet is no account.
+    let may_be_missing = account.id() != 0 && !account.is_unnamed();
+    if has_same_number && may_be_missing && account.principal() != owner.get(kind).principal() {
         owner.set(kind, account.clone());
     }
 }
 
 impl Engine {
+    /// Whether any row can have a stand-in. It cannot if owners are not replicated, or if no row uses an account that
+    /// could be missing, as in a folder of root's files.
     fn has_stand_ins(&self) -> bool {
         let owners = &self.disk.owners;
         owners.rule == OwnerRule::Keep
-            && owners.census.as_ref().is_some_and(|it| it.all().next().is_some())
+            && owners.census.as_ref().is_some_and(|census| census.all().next().is_some())
     }
 
-    /// Takes over what the numbers stood for under another name of the same file.
+    /// Takes over what the numbers stood for under another name of the same file, as its row `other` says.
     pub(in crate::engine) fn inherit_from_inode(&mut self, seen: &mut Seen, other: &Seen) {
+        // Where the numbers of accounts cannot change, as with `--owners numeric`, there are no stand-ins.
         if self.disk.owners.accounts.may_change() {
+            // This keeps the accounts of `other` only for numbers that no user has changed since.
             let other = self.seen(seen.stat, None, Some(other));
             for kind in AccountKind::ALL {
                 inherit(kind, seen, &other);
@@ -38,8 +46,7 @@ impl Engine {
         }
     }
 
-    /// A new entry means the same account as its directory by a number without a name, as when a container writes there,
-    /// and by the group that the directory has passed on.
+    /// Gives a new entry the accounts of its other hard link, or of its directory.
     pub(in crate::engine) fn inherit_in(
         &mut self,
         directory: LocalId,
@@ -55,16 +62,20 @@ impl Engine {
         }
         let Some(above) = self.row(directory)?.and_then(|row| row.seen) else { return Ok(()) };
         for kind in AccountKind::ALL {
-            let Some(own) = seen.owner.as_ref().map(|it| it.get(kind)) else { break };
+            let Some(own) = seen.owner.as_ref().map(|owner| owner.get(kind)) else { break };
             let is_passed_on = kind == AccountKind::Group && above.stat.mode & SET_GROUP_ID != 0;
-            if is_passed_on || own.id() != 0 && own.name().is_empty() {
+            // A container writes with a number that has no name on this host. Any other number, root's above all, means
+            // the account that made the file, unless the kernel has copied it from a set-group-ID directory.
+            let is_bare_number = own.id() != 0 && own.name().is_empty();
+            if is_passed_on || is_bare_number {
                 inherit(kind, seen, &above);
             }
         }
         Ok(())
     }
 
-    /// The same for an entry of a cut, whose new directories have no rows yet.
+    /// Gives a new entry of a cut the accounts of its other hard link, or of the nearest directory above it that has a
+    /// row. The new directories of a cut have no rows yet.
     pub(in crate::engine) fn inherit_at(
         &mut self,
         path: &RelPath,
@@ -81,8 +92,8 @@ impl Engine {
         self.inherit_in(directory, seen)
     }
 
-    /// Gives a row the owner of its base if the numbers are those that it would be placed with. A row loses its words when
-    /// its file is away for a while.
+    /// Gives a row the owner of its base if the numbers are those that it would be placed with. A row forgets the
+    /// account behind a stand-in when its file is away for a while.
     pub(in crate::engine) fn adopt_stand_ins(
         &mut self,
         id: LocalId,
@@ -101,6 +112,9 @@ impl Engine {
             let own = owner.get(kind);
             let account = agreed.get(kind);
             let held = seen.stat.ids().get(kind);
+            // The row reads its number literally, as root or as a number without a name, and placing would choose just
+            // that number for the log's account. So it is a stand-in and no `chown`. If the number was lent to a
+            // missing account, that is noted, so that it can be taken back.
             if own.id() == held
                 && (held == 0 || own.name().is_empty())
                 && self.disk.owners.accounts.owner_id(kind, account) == Ok(held)

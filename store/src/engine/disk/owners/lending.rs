@@ -1,8 +1,17 @@
-//! Which numbers an entry gets for the accounts that this host lacks.
+//! Chooses the numbers that an arriving file gets for accounts that this host lacks.
 //!
-//! A free number is *lent*, and is taken back when an account gets it. Any other number of an account is *kept* when it
-//! gets another name, as by `usermod -l`: by its files, by their next versions, and by the entries to which the kernel
-//! would pass it on.
+//! The log names a user or group by name, and by its number on the host that made the change. If this host has no
+//! account of that name, a file may get one of two kinds of number. They differ in what happens when another account
+//! has that number:
+//!
+//! - A *lent* number. The account was missing when the file arrived and its number was free, so the file got that. If a
+//!   new account takes the number later, it must not gain these files, so they go to root.
+//! - A *kept* number. The account existed here and has lost its name, as by `usermod -l`. The account with the number
+//!   may be the same person, who must not lose access. So the files keep the number, and so do their next versions and
+//!   the new entries to which the kernel would pass it on.
+//!
+//! Afterwards both cases look alike on the disk. So each loan is noted durably (in `stand_ins`) before a file gets the
+//! number, and any number without a note is kept.
 
 use pickbox_fs::{AccountUnknown, KeptNumbers};
 use pickbox_types::access_list::{Lists, Principal};
@@ -16,18 +25,27 @@ use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed, Seen};
 
 impl Owners {
-    /// Notes that files get this number in place of a missing account. A bare number stands for itself.
+    /// Notes that files get the number `id` only because `account` is missing on this host.
     pub(super) fn lend(&mut self, kind: AccountKind, account: &Account, id: u32) {
-        if id != 0 && !account.name().is_empty() {
+        // Root's number is the fallback itself, so there is nothing to take back.
+        let is_root = id == 0;
+        // An account without a name is known only by its number, so that is its own and no loan.
+        let is_bare_number = account.name().is_empty();
+        if !is_root && !is_bare_number {
             self.stand_ins.lend(kind, account, id);
         }
     }
 
-    /// The same if the account is missing, unless other files of it have that number from before. Returns whether it is.
+    /// Notes a loan if `account` is missing here and no file of it has the number `id` yet. Returns whether both hold.
+    /// The `census` counts the rows by account and number.
     pub(super) fn lend_if_new(&mut self, kind: AccountKind, account: &Account, id: u32) -> bool {
         let used = AccountUse::Owner { kind, account: account.clone(), held: id };
+        // If files of the account have this number already, it is either noted as a loan, or was the account's own
+        // before a rename. A note would turn the latter into a loan, and those files would go to root.
+        let is_first_use = || self.census.as_ref().is_none_or(|census| census.count(&used) == 0);
+        // A look-up without an answer does not show that the account is missing.
         let is_new = id != 0
-            && self.census.as_ref().is_none_or(|census| census.count(&used) == 0)
+            && is_first_use()
             && self.accounts.id_of(kind, &account.principal()) == Ok(None);
         if is_new {
             self.lend(kind, account, id);
@@ -35,7 +53,8 @@ impl Owners {
         is_new
     }
 
-    /// The number of an entry's user or group, if that is `wanted` and another account has the number now.
+    /// The number that the entry `seen` has for its user or group, if a version with the owner `wanted` keeps that
+    /// number. `None` leaves the choice to the usual translation by name.
     fn kept_owner(
         &mut self,
         kind: AccountKind,
@@ -44,14 +63,27 @@ impl Owners {
     ) -> Result<Option<u32>, AccountUnknown> {
         let who = wanted.get(kind).principal();
         let held = seen.stat.ids().get(kind);
-        let Some(account) = seen.owner.as_ref().map(|it| it.get(kind)) else { return Ok(None) };
-        let is_kept = account.principal() == who
-            && self.accounts.other_holder(kind, &who, held)?.is_some()
-            && !self.stand_ins.may_take_back(kind, account, held);
-        Ok(is_kept.then_some(held))
+        let Some(account) = seen.owner.as_ref().map(|owner| owner.get(kind)) else {
+            return Ok(None);
+        };
+        if account.principal() != who {
+            // The new version belongs to somebody else, for whom this number never stood.
+            return Ok(None);
+        }
+        if self.accounts.other_holder(kind, &who, held)?.is_none() {
+            // No other account has the number, so there is no sign of a rename.
+            return Ok(None);
+        }
+        if self.stand_ins.may_take_back(kind, account, held) {
+            // The number was only lent, so the account that has it now is a stranger to this file.
+            return Ok(None);
+        }
+        Ok(Some(held))
     }
 
-    /// The numbers in `present` that stand for missing accounts of the `wanted` lists.
+    /// The numbers that ACL entries keep: for each missing account of the `wanted` lists, a number that it had on this
+    /// host and that the lists on the disk (`present`) still have. Without it, the entry would be left out, and a
+    /// renamed account would lose its rights.
     pub(super) fn kept_entries(
         &mut self,
         wanted: &Lists<Principal>,
@@ -59,15 +91,17 @@ impl Owners {
     ) -> Result<KeptNumbers, AccountUnknown> {
         let mut kept = KeptNumbers::new();
         for (kind, who) in wanted.named() {
+            // An account that exists gets its present number.
             if self.accounts.id_of(kind, who)?.is_some() {
                 continue;
             }
             for number in self.stand_ins.listed_as(kind, who).flatten() {
-                // The account that has the number now may have an entry of its own.
-                let now = self.accounts.principal(kind, number)?;
-                if present.named().any(|it| it == (kind, &number))
-                    && wanted.named().all(|it| it != (kind, &now))
-                {
+                let holder = self.accounts.principal(kind, number)?;
+                // Only an entry that is there stays. A new one could give rights to a stranger who has the number now.
+                let is_on_disk = present.named().any(|entry| entry == (kind, &number));
+                // If the lists name the number's present holder too, the entry on the disk is that account's own.
+                let is_holders_entry = wanted.named().any(|entry| entry == (kind, &holder));
+                if is_on_disk && !is_holders_entry {
                     kept.insert((kind, who.clone()), number);
                 }
             }
@@ -75,6 +109,8 @@ impl Owners {
         Ok(kept)
     }
 
+    /// Whether the lists name a missing account that once had a number here. Only then is it worth reading the lists on
+    /// the disk.
     fn has_former_entries(&mut self, wanted: &Lists<Principal>) -> bool {
         wanted.named().any(|(kind, who)| {
             self.stand_ins.listed_as(kind, who).flatten().next().is_some()
@@ -84,13 +120,17 @@ impl Owners {
 }
 
 impl Engine {
-    /// The numbers that a file of the log keeps from its former version, or else gets from its directory.
+    /// The numbers that a file of the log keeps from its former version on this disk. A new file takes from its
+    /// directory only what the kernel would pass on: the entries of the default ACL, and the group of a set-group-ID
+    /// directory.
     pub(in crate::engine) fn kept_numbers(
         &mut self,
         id: FileId,
         record: &Record,
     ) -> Result<KeptNumbers, AccountUnknown> {
-        if self.disk.owners.census.as_ref().is_none_or(|it| it.all().next().is_none()) {
+        // No row uses an account that could have been renamed, as in a folder of root's files. This saves the reads
+        // below.
+        if self.disk.owners.census.as_ref().is_none_or(|census| census.all().next().is_none()) {
             return Ok(KeptNumbers::new());
         }
         let former = self.row_on_disk(id);
@@ -104,9 +144,10 @@ impl Engine {
         let mut kept = KeptNumbers::new();
         if self.disk.owners.has_former_entries(&wanted)
             && let Ok((found, _)) =
-                self.dir(parent).and_then(|it| it.user_attributes(&name, &seen.stat))
+                self.dir(parent).and_then(|dir| dir.user_attributes(&name, &seen.stat))
         {
-            let access = found.lists.access.filter(|_| !is_new);
+            // For a new file these are the lists of its directory, whose own access list is not inherited.
+            let access = if is_new { None } else { found.lists.access };
             kept = self
                 .disk
                 .owners
@@ -115,6 +156,7 @@ impl Engine {
         let Some(owner) = &record.attributes.owner else { return Ok(kept) };
         for kind in AccountKind::ALL {
             let is_passed_on = kind == AccountKind::Group && seen.stat.mode & SET_GROUP_ID != 0;
+            // A new file inherits no user, and a group only from a set-group-ID directory.
             if (!is_new || is_passed_on)
                 && let Some(id) = self.disk.owners.kept_owner(kind, &seen, owner)?
             {
@@ -124,21 +166,25 @@ impl Engine {
         Ok(kept)
     }
 
+    /// The row of a file of the log, if the file is on this disk. The top of the folder has no replicated owner.
     fn row_on_disk(&self, id: FileId) -> Option<Placed> {
         // An index that cannot be read ends the daemon when the row of the entry is written.
-        let row = self.row_of(id).ok()?.filter(|it| *it != LocalId::ROOT)?;
-        self.row(row).ok()?.filter(|it| it.seen.is_some())
+        let row = self.row_of(id).ok()?.filter(|row| *row != LocalId::ROOT)?;
+        self.row(row).ok()?.filter(|row| row.seen.is_some())
     }
 
-    /// The numbers of an owner on this host. One is lent only once that is noted durably, and root stands in until then.
+    /// The numbers to give a file with this owner. A number that has to be lent is noted first.
     pub(in crate::engine) fn lend_ids(&mut self, owner: &Owner) -> Result<Ids, AccountUnknown> {
         let mut ids = self.disk.owners.accounts.resolve(owner)?;
+        // Where the numbers of accounts cannot change, as with `--owners numeric`, none is ever taken back.
         if !self.disk.owners.accounts.may_change() {
             return Ok(ids);
         }
         for kind in AccountKind::ALL {
             if self.disk.owners.lend_if_new(kind, owner.get(kind), ids.get(kind)) {
                 self.save_stand_ins();
+                // After a crash, a loan without a note would count as a kept number, and a later account with that
+                // number would gain the file. So root stands in until the note is on the disk.
                 if !self.disk.owners.stand_ins.is_saved() {
                     ids.set(kind, 0);
                 }

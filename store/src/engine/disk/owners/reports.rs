@@ -1,4 +1,8 @@
 //! What `status`, `fsck`, `why` and `wait` say about missing accounts and unfinished corrections.
+//!
+//! A *use* is one way in which files use an account of the log: as their owner with a certain number, or in their ACLs.
+//! Its *verdict* is the result of the last look-up. A *correction* gives files the number that their account has now. A
+//! *holder* is another account that has the files' number, perhaps the same one after a rename; only a person can tell.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,11 +25,12 @@ use crate::placed::LocalId;
 
 /// Accounts, and files, that a report names.
 const NAMED_MAX: usize = 6;
-/// Uncorrected files that are compared with the path of a wait. With more, every path waits.
+/// Uncorrected files that are compared with the path of a wait, which bounds the cost. With more, every path waits.
 const CHECKED_MAX: usize = 256;
 /// The time within which `why` says that a correction is tried.
 const NEXT_STEP_MS: u64 = 1_000;
 
+/// The name or number of an account, without the word "user" or "group".
 fn bare(who: &Principal) -> String {
     match who {
         Principal::Name(name) => name.clone(),
@@ -65,8 +70,10 @@ fn difference(used: &AccountUse, holder: &str) -> (String, String) {
 }
 
 impl Owners {
+    /// Whether an account is missing although the setting `missing-account` does not excuse it.
     fn is_problem(&self, used: &AccountUse, verdict: &Verdict) -> bool {
-        verdict.local.is_missing && !self.declared.iter().any(|it| it.covers(&used.account().1))
+        verdict.local.is_missing
+            && !self.declared.iter().any(|declared| declared.covers(&used.account().1))
     }
 }
 
@@ -78,6 +85,8 @@ impl Engine {
         let node = &self.name;
         let mut alarms = Vec::from_iter(self.missing_accounts_alarm());
         alarms.extend(self.changed_accounts_alarm());
+        // A refused correction needs a person. Corrections that are merely under way end by themselves, and are
+        // mentioned only if no other alarm about accounts keeps the status from looking healthy.
         if backlog.uncorrected().any(|(_, delay)| matches!(delay, Delay::Failed(_))) {
             let text = format!(
                 "the owners or ACLs of some files on {node} cannot be corrected: run `pickbox status` there; its \
@@ -95,11 +104,13 @@ impl Engine {
         alarms
     }
 
+    /// The alarm for missing accounts whose numbers no other account has.
     fn missing_accounts_alarm(&self) -> Option<Alarm> {
         let owners = &self.disk.owners;
         let mut missing: BTreeMap<_, BTreeMap<String, u64>> = BTreeMap::new();
-        let problems = owners.verdicts.all().filter(|(used, it)| owners.is_problem(used, it));
-        for (used, _) in problems.filter(|(_, it)| it.holder.is_none()) {
+        let problems =
+            owners.verdicts.all().filter(|(used, verdict)| owners.is_problem(used, verdict));
+        for (used, _) in problems.filter(|(_, verdict)| verdict.holder.is_none()) {
             let (kind, who) = used.account();
             *missing.entry((who, kind)).or_default().entry(effect(used)).or_default() +=
                 owners.census.as_ref()?.count(used);
@@ -126,11 +137,12 @@ impl Engine {
         ))
     }
 
+    /// The alarm for missing accounts whose numbers another account has, which needs other advice.
     fn changed_accounts_alarm(&self) -> Option<Alarm> {
         let owners = &self.disk.owners;
         let mut parts = BTreeMap::new();
         for (used, verdict) in
-            owners.verdicts.all().filter(|(used, it)| owners.is_problem(used, it))
+            owners.verdicts.all().filter(|(used, verdict)| owners.is_problem(used, verdict))
         {
             if let Some(holder) = &verdict.holder {
                 parts.entry(used.account()).or_insert_with(|| difference(used, holder));
@@ -145,6 +157,7 @@ impl Engine {
         ))
     }
 
+    /// What to do about missing accounts. One that is only a number cannot be created.
     fn account_advice(&self, missing: &BTreeSet<&Principal>) -> String {
         let cure = if missing.iter().any(|who| matches!(who, Principal::Name(_))) {
             "create the account there, and it gets its files"
@@ -178,7 +191,8 @@ impl Engine {
         rows.map(|(id, delay)| self.uncorrected_line(id, delay)).collect()
     }
 
-    /// Why programs cannot rely on the owners at, above and below a path yet. A missing account is no such reason.
+    /// Why programs cannot rely on the owners at, above and below a path yet. A missing account is no such reason,
+    /// since it may never come.
     pub(in crate::engine) fn awaited_correction(
         &self,
         path: &RelPath,
@@ -188,14 +202,17 @@ impl Engine {
         if verdicts.delays_waits(self.clock.now_ms) {
             return Ok(Some(format!("{node} is looking up the accounts of its files")));
         }
+        // Until the search is over, it is unknown which files are wrong, so every path waits.
         if backlog.has_untried() {
             let halt = self.gates().check(Activity::Place).err();
-            let cause = halt.map(|it| format!(", because {}", it.cause())).unwrap_or_default();
+            let cause = halt.map(|halt| format!(", because {}", halt.cause())).unwrap_or_default();
             return Ok(Some(format!(
                 "{node} has not corrected the owners of its files yet{cause}"
             )));
         }
         for (count, (id, delay)) in backlog.uncorrected().enumerate() {
+            // A file whose correction has to be repeated delays only the paths that it concerns. But a path through a
+            // symlink can mean any file, and beyond the limit the rest is not compared.
             if count == CHECKED_MAX
                 || self.shown_path(id)?.overlaps(path)
                 || self.has_symlink(path)?
@@ -229,6 +246,7 @@ impl Engine {
                 ),
                 _ => continue,
             };
+            // Pending work has either an action for a person or the time of its next step.
             let next_step_ms = action.is_none().then_some(NEXT_STEP_MS);
             work.push(PendingWork {
                 reason: Reason::Content(text.clone()),

@@ -1,4 +1,11 @@
-//! Keeps the census up to date, and compares it with the accounts of this host.
+//! Finds out whether files have the right numbers for their accounts, as accounts come and go on this host.
+//!
+//! The `census` counts the rows by *use*: an account of the log as their owner with a certain number, or in their ACLs.
+//! Only the uses are looked up, not every file. The result is a *verdict*. A wrong use gets a note in `stand_ins`, so
+//! that its correction is not taken for an edit, and starts a search for its rows in the `backlog`.
+//!
+//! A number is *lent* if files got it only because their account was missing. Only such a number is taken from an
+//! account that gets it later.
 
 use pickbox_fs::{AccountUnknown, FolderError, LocalAccount, Properties, UNFINISHED_FILE};
 use pickbox_types::level::Level;
@@ -25,13 +32,15 @@ impl Owners {
             return;
         }
         self.stand_ins.resume(&census);
+        // The last run left corrections unfinished. Their files may be wrong even if all rows look right.
         if self.stand_ins.has_renumberings() {
             self.backlog.search_after(Some(LocalId::ROOT));
         }
-        census.all().for_each(|used| self.verdicts.open(used.clone()));
+        census.all().for_each(|used| self.verdicts.request_lookup(used.clone()));
         self.census = Some(census);
     }
 
+    /// Keeps the census up to date when a row changes from `former` to `row`.
     pub(in crate::engine) fn row_changed(
         &mut self,
         id: LocalId,
@@ -43,8 +52,9 @@ impl Owners {
             [former, row].map(|row| row.map(|row| census.uses(row)).unwrap_or_default());
         for used in now.iter().filter(|used| !before.contains(used)) {
             if census.add(used.clone()) {
-                self.verdicts.open(used.clone());
+                self.verdicts.request_lookup(used.clone());
             } else if self.verdicts.get(used).is_some_and(|verdict| verdict.is_wrong) {
+                // The search for this use may have passed the row already.
                 self.backlog.insert(id);
             }
         }
@@ -86,41 +96,49 @@ impl Engine {
             match judged {
                 Ok(verdict) => {
                     let is_wrong = verdict.is_wrong;
-                    if verdicts.close(used, verdict) && is_wrong {
+                    // Only a new verdict restarts the search. Otherwise each poll would, and a long one would never
+                    // end.
+                    if verdicts.record(used, verdict) && is_wrong {
                         backlog.search_after(Some(LocalId::ROOT));
                     }
                 }
-                // Root has these files because the account was missing, and nothing says that it has come.
+                // The first look-up has no answer. Root has these files because the account was missing, and nothing says
+                // that it has come. So the problem is reported meanwhile, and the look-up is repeated.
                 Err(_)
                     if verdicts.get(&used).is_none()
                         && matches!(used, AccountUse::Owner { held: 0, .. }) =>
                 {
                     let local = LocalAccount { id: Some(0), is_missing: true };
-                    verdicts.close(used.clone(), Verdict::right(local));
-                    verdicts.open(used);
+                    verdicts.record(used.clone(), Verdict::right(local));
+                    verdicts.request_lookup(used);
                 }
+                // Without an answer, the last verdict holds and the look-up is repeated.
                 Err(_) => {}
             }
         }
         let Owners { verdicts, stand_ins, .. } = &mut self.disk.owners;
-        // A folder of root's files needs no notes.
+        // Every use is judged, so the loans of a version that did not note them have their notes now. A folder of
+        // root's files has no uses, and needs no file of notes.
         if verdicts.is_complete() && verdicts.all().next().is_some() {
             stand_ins.complete_loans();
         }
     }
 
+    /// Looks up the account of a use, and notes the correction that it needs.
     fn judge_use(&mut self, used: &AccountUse) -> Result<Verdict, AccountUnknown> {
         let Owners { accounts, stand_ins, .. } = &mut self.disk.owners;
         match used {
             AccountUse::Listed { kind, who } => {
-                // Before that level, a list that names nobody is read as none.
+                // Before `Level::RULES`, a list that names nobody is read as none, so lists are not corrected yet.
                 let is_wrong = stand_ins.note_listed(*kind, who, accounts)?
                     && self.index.level() >= Level::RULES;
                 let local = accounts.local_principal(*kind, who)?;
                 let mut holder = None;
-                for number in stand_ins.listed_as(*kind, who).flatten().filter(|_| local.is_missing)
-                {
-                    holder = holder.or(accounts.other_holder(*kind, who, number)?);
+                // The entries of a missing account keep their number, which another account may have by now.
+                if local.is_missing {
+                    for number in stand_ins.listed_as(*kind, who).flatten() {
+                        holder = holder.or(accounts.other_holder(*kind, who, number)?);
+                    }
                 }
                 Ok(Verdict { local, is_wrong, holder })
             }
@@ -128,6 +146,7 @@ impl Engine {
         }
     }
 
+    /// Judges the files of `account` that have the number `held` on this disk.
     fn judge_owner(
         &mut self,
         kind: AccountKind,
@@ -137,16 +156,22 @@ impl Engine {
         let Owners { accounts, stand_ins, .. } = &mut self.disk.owners;
         let local = accounts.local_owner(kind, account, held)?;
         let holder = accounts.other_holder(kind, &account.principal(), held)?;
+        // Another account has the number, and it was not lent. That may be the same account after a rename, which must
+        // not lose its files. So they stay, and a person decides.
         if holder.is_some() && !stand_ins.may_take_back(kind, account, held) {
             let local = LocalAccount { id: Some(held), is_missing: true };
             return Ok(Verdict { holder, ..Verdict::right(local) });
         }
         let change = Renumbering { from: held, to: local.id.unwrap_or(held) };
+        // A number that the file system refuses is not asked for, or the correction would never end.
         let is_wrong = change.to != held && self.can_give_to(kind, change.to);
         let stand_ins = &mut self.disk.owners.stand_ins;
         if !local.is_missing {
+            // The number is the account's own now, so its files stay with it if it is renamed later.
             stand_ins.end_loan(kind, account, change.to);
         } else if is_wrong || stand_ins.lacks_loans() {
+            // The files are about to get the number although their account is missing. Or they may have got it that way
+            // from a version that did not note its loans.
             self.disk.owners.lend(kind, account, change.to);
         }
         let stand_ins = &mut self.disk.owners.stand_ins;
@@ -158,7 +183,8 @@ impl Engine {
         Ok(Verdict { local, is_wrong, holder: None })
     }
 
-    /// Whether files can get this number at all. They cannot on vfat, with root squash, or outside a user namespace's map.
+    /// Whether files can get this number at all. They cannot on vfat, with root squash, or outside a user namespace's
+    /// map. It is tried once, on a file in staging, which is on the folder's file system.
     fn can_give_to(&mut self, kind: AccountKind, id: u32) -> bool {
         let staging = &self.disk.staging;
         let name = Name::made(UNFINISHED_FILE.to_owned());
@@ -171,6 +197,8 @@ impl Engine {
             staging.unlink(&name)?;
             Ok::<_, FolderError>(given?.ids() == ids)
         };
+        // A trial that fails for another reason proves nothing. The correction is then attempted, and reports its
+        // error.
         *self.disk.owners.givable.entry((kind, id)).or_insert_with(|| try_it().unwrap_or(true))
     }
 }

@@ -1,7 +1,11 @@
 //! Which numbers on this disk stand for which accounts of the log, where the rows cannot tell.
 //!
-//! A row lags behind its file during a correction, may be ahead of it after a power outage, and has no numbers for its ACL.
-//! So a correction is noted durably before it begins, and the note is dropped only when files and rows are synced.
+//! When an account of this host gets another number, the daemon *corrects* the owners and ACL entries of its files.
+//! That must not be taken for a user's edit and sent. But a row lags behind its file during a correction, may be ahead
+//! of it after a power outage, and has no numbers for its ACL. So a correction is noted durably before it begins, and
+//! the note is dropped only when files and rows are synced.
+//!
+//! The same file has the *loans*: numbers that files got only because their account was missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,14 +33,15 @@ pub(super) struct Renumbering {
 struct Notes {
     /// The corrections of owners that are under way.
     owners: BTreeMap<(AccountKind, Account), BTreeSet<Renumbering>>,
-    /// The numbers that the ACL entries for an account may have; `None` for entries that are left out.
+    /// The numbers that the ACL entries for an account may have; `None` for entries that were left out because the
+    /// account was missing. With more than one, some entries may be out of date.
     listed: BTreeMap<(AccountKind, Principal), BTreeSet<Option<u32>>>,
     /// Accounts of ACLs from before 0.5.0, which did not note the entries that it left out.
     unrecorded: BTreeSet<(AccountKind, Principal)>,
 }
 
 impl Notes {
-    /// Keeps the notes about the accounts that ACLs name. Those without a note are unrecorded.
+    /// Keeps only the notes about the accounts in `used`, which ACLs name now. Those without a note are unrecorded.
     fn keep_listed(&mut self, mut used: BTreeSet<(AccountKind, Principal)>) {
         self.listed.retain(|account, _| used.contains(account));
         used.retain(|account| {
@@ -53,6 +58,7 @@ type Loans = BTreeSet<(AccountKind, Account, u32)>;
 /// The notes, in memory and on the disk.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct StandIns {
+    /// What holds for the files as programs see them now.
     current: Notes,
     /// What the next run needs: `current`, and the corrections that are not synced yet.
     durable: Notes,
@@ -67,6 +73,7 @@ pub(in crate::engine) struct StandIns {
 }
 
 impl StandIns {
+    /// Reads the notes of the last run. `had_outage` says whether it ended in a power outage.
     pub(super) fn load(state: &Dir, had_outage: bool) -> Result<Self, FolderError> {
         // The loans follow the notes, where 0.5.0 does not look for anything.
         let whole: Option<(Notes, Loans)> = state_file::read(state, FILE).known()?.flatten();
@@ -76,7 +83,7 @@ impl StandIns {
             None => (state_file::load(state, FILE)?.unwrap_or_default(), Loans::new()),
         };
         let has_corrections =
-            !notes.owners.is_empty() || notes.listed.values().any(|it| it.len() > 1);
+            !notes.owners.is_empty() || notes.listed.values().any(|numbers| numbers.len() > 1);
         let may_be_undone = had_outage && has_corrections;
         Ok(Self {
             current: notes.clone(),
@@ -94,12 +101,12 @@ impl StandIns {
         self.current.keep_listed(listed.map(AccountUse::account).collect());
     }
 
-    /// Files get this number because their account is missing.
+    /// Notes that files get this number because their account is missing.
     pub(super) fn lend(&mut self, kind: AccountKind, account: &Account, id: u32) {
         self.is_unsaved |= self.loans.insert((kind, account.clone(), id));
     }
 
-    /// The account has this number itself.
+    /// Notes that the account exists now and has this number itself.
     pub(super) fn end_loan(&mut self, kind: AccountKind, account: &Account, id: u32) {
         self.is_unsaved |= self.loans.remove(&(kind, account.clone(), id));
     }
@@ -108,8 +115,10 @@ impl StandIns {
     /// correction had begun while it was free.
     pub(super) fn may_take_back(&self, kind: AccountKind, account: &Account, id: u32) -> bool {
         let mut begun = self.current.owners.get(&(kind, account.clone())).into_iter().flatten();
+        // A note with two equal numbers only records a way back, and begins no correction.
         self.loans.contains(&(kind, account.clone(), id))
-            || begun.any(|it| it.from != it.to && [it.from, it.to].contains(&id))
+            || begun
+                .any(|change| change.from != change.to && [change.from, change.to].contains(&id))
     }
 
     /// Whether any number of a missing account may have been lent without a note.
@@ -117,12 +126,13 @@ impl StandIns {
         self.lacks_loans
     }
 
-    /// All numbers that the rows have were judged, so each loan has its note.
+    /// Notes that all numbers in the rows were judged, so that each loan has its note from now on.
     pub(super) fn complete_loans(&mut self) {
         self.is_unsaved |= std::mem::take(&mut self.lacks_loans);
     }
 
-    /// Whether a file of this account still belongs to it after its number has changed so.
+    /// Whether a file of this account still belongs to it after its number has changed from `before` to `now`.
+    /// Otherwise a user has given it away.
     pub(super) fn is_same_owner(
         &self,
         kind: AccountKind,
@@ -133,14 +143,14 @@ impl StandIns {
         let all = || self.current.owners.get(&(kind, account.clone())).into_iter().flatten();
         let is_unchanged = before == now;
         // The daemon gave it that number. The row may be from before this correction, or from an earlier one.
-        let is_corrected =
-            all().any(|it| [it.from, it.to].contains(&before)) && all().any(|it| it.to == now);
+        let is_corrected = all().any(|change| [change.from, change.to].contains(&before))
+            && all().any(|change| change.to == now);
         // The row shows a correction, but the disk lost it in an outage.
-        let is_undone = self.may_be_undone && all().any(|it| it.from == now);
+        let is_undone = self.may_be_undone && all().any(|change| change.from == now);
         is_unchanged || is_corrected || is_undone
     }
 
-    /// Whether the files of a use may have other numbers than their rows.
+    /// Whether a correction of this owner is under way, so that its files may have other numbers than their rows.
     pub(super) fn is_renumbered(&self, used: &AccountUse) -> bool {
         matches!(used, AccountUse::Owner { kind, account, .. } if self.current.owners.contains_key(&(*kind, account.clone())))
     }
@@ -149,6 +159,7 @@ impl StandIns {
         !self.current.owners.is_empty()
     }
 
+    /// Notes a correction of an owner. It may begin once [`Self::is_saved`] holds.
     pub(super) fn note_owner(&mut self, kind: AccountKind, account: &Account, change: Renumbering) {
         let add = |notes: &mut Notes| {
             notes.owners.entry((kind, account.clone())).or_default().insert(change)
@@ -161,7 +172,7 @@ impl StandIns {
     /// another one by now, and the way back is a correction too.
     pub(super) fn note_right_owner(&mut self, kind: AccountKind, account: &Account, id: u32) {
         let mut begun = self.current.owners.get(&(kind, account.clone())).into_iter().flatten();
-        if begun.any(|it| it.from == id) {
+        if begun.any(|change| change.from == id) {
             self.note_owner(kind, account, Renumbering { from: id, to: id });
         }
     }
@@ -176,16 +187,19 @@ impl StandIns {
     ) -> Result<bool, AccountUnknown> {
         let key = (kind, who.clone());
         let id = accounts.id_of(kind, who)?;
+        // The account is missing, so its entries count as left out, which the `None` below records.
         if id.is_none() {
             self.current.unrecorded.remove(&key);
         }
         let is_unrecorded = self.current.unrecorded.contains(&key);
+        // Once the account has a number in the notes, the next run could not tell any more that it was unrecorded.
         if is_unrecorded {
             self.is_unsaved |= self.durable.unrecorded.insert(key.clone());
         }
         self.is_unsaved |= self.durable.listed.entry(key.clone()).or_default().insert(id);
         let numbers = self.current.listed.entry(key).or_default();
         numbers.insert(id);
+        // Entries may be absent or have a former number.
         Ok(id.is_some() && (is_unrecorded || numbers.len() > 1))
     }
 
@@ -213,7 +227,8 @@ impl StandIns {
             for (who, _) in source.entries(kind) {
                 for number in self.listed_as(kind, who).flatten() {
                     let Ok(alias) = accounts.principal(kind, number) else { continue };
-                    // The account that has the number now may have an entry of its own.
+                    // `alias` is what the number reads as now. If `source` has an entry for that account with the same
+                    // rights, the entry on the disk is that account's own, and keeps its name.
                     let is_own = |entry: &(Principal, u16)| {
                         entry.0 == alias && read.entries(kind).contains(entry)
                     };
@@ -229,7 +244,9 @@ impl StandIns {
         })
     }
 
-    /// A list as it was `read` from the disk, with the entries of `agreed` that await their correction.
+    /// A list as it was `read` from the disk, with the names of `agreed`, and with those of its entries that await
+    /// their correction. Such an entry may be absent only because its account was missing, so its absence is no user's
+    /// removal.
     pub(in crate::engine) fn as_meant(
         &self,
         read: &AccessList<Principal>,
@@ -240,24 +257,26 @@ impl StandIns {
         meant.add(agreed, |kind, who| {
             let mut numbers = self.listed_as(kind, who).peekable();
             numbers.peek().is_some()
-                && accounts.id_of(kind, who).is_ok_and(|id| numbers.any(|it| it != id))
+                && accounts.id_of(kind, who).is_ok_and(|id| numbers.any(|number| number != id))
         });
         meant
     }
 
-    /// Whether a power outage may have undone the correction that gave a file this list.
+    /// Whether a file that has no access list may have lost `list` in a power outage, and not by a user's edit. That
+    /// needs an unsynced correction, and that all accounts of the list were left out before it: only then had the file
+    /// no list at all.
     pub(in crate::engine) fn may_have_lost(&self, list: &AccessList<Principal>) -> bool {
-        let is_kept = |kind, who: &Principal| {
+        let was_left_out = |kind, who: &Principal| {
             self.current
                 .listed
                 .get(&(kind, who.clone()))
-                .is_none_or(|numbers| !numbers.contains(&None))
+                .is_some_and(|numbers| numbers.contains(&None))
         };
         self.may_be_undone
             && list.names_any()
-            && !AccountKind::ALL
+            && AccountKind::ALL
                 .into_iter()
-                .any(|kind| list.entries(kind).iter().any(|(who, _)| is_kept(kind, who)))
+                .all(|kind| list.entries(kind).iter().all(|(who, _)| was_left_out(kind, who)))
     }
 
     /// Whether it is unknown if the entries for an account were left out.
@@ -265,13 +284,13 @@ impl StandIns {
         self.current.unrecorded.contains(&(kind, who.clone()))
     }
 
-    /// All ACL entries for an account have this number now.
+    /// Notes that all ACL entries for an account have this number now.
     pub(super) fn end_listed(&mut self, account: (AccountKind, Principal), id: Option<u32>) {
         self.current.unrecorded.remove(&account);
         self.current.listed.insert(account, BTreeSet::from([id]));
     }
 
-    /// All corrections are made. Their notes leave the disk when `sync` has succeeded.
+    /// Notes that all corrections are made. Their notes leave the disk when `sync` has succeeded.
     pub(super) fn end(&mut self, sync: Background<bool>) {
         self.current.owners.clear();
         self.may_be_undone = false;
@@ -291,12 +310,14 @@ impl StandIns {
     pub(super) fn save(&mut self, state: &Dir) {
         if let Some(is_synced) = self.sync.as_ref().and_then(|sync| sync.result(Duration::ZERO)) {
             self.sync = None;
+            // No outage can undo the finished corrections now. After a failed sync, their notes stay.
             if is_synced {
                 self.durable = self.current.clone();
                 self.is_unsaved = true;
             }
         }
         if self.is_unsaved {
+            // Incomplete loans are not stored: the next run would take them for all, and never note the rest.
             let saved = if self.lacks_loans {
                 state_file::save(state, FILE, &self.durable, Survives::Outage)
             } else {

@@ -1,4 +1,8 @@
-//! Receives the state from another node and installs it.
+//! Receives the *state*, the whole agreed tree, from another node and installs it. A node needs that when the others
+//! have dropped log entries that it lacks.
+//!
+//! The state comes a page at a time, and replaces the index's own only when it is complete. It is of use only if it
+//! *connects* to the leader's log: the leader must still have the entries after its position.
 
 use pickbox_raft::api::Command;
 use pickbox_raft_core::ids::{Index, LogPosition, NodeId};
@@ -37,7 +41,8 @@ impl Engine {
         self.request_page()
     }
 
-    /// Drops the received pages and begins again; `reason` says why the state was refused.
+    /// Drops the received pages and begins again; `reason` says why the state was refused, if it was. The next request
+    /// goes out with a later tick.
     fn restart_transfer(&mut self, reason: Option<String>) -> Result<(), Fatal> {
         let importer = self.index.import_start()?;
         if let Some(receiver) = &mut self.lifecycle.catchup.receiver {
@@ -64,6 +69,7 @@ impl Engine {
         position: LogPosition,
     ) -> Result<(), Fatal> {
         let Some(receiver) = &self.lifecycle.catchup.receiver else { return Ok(()) };
+        // The message is a late one about an earlier transfer.
         if receiver.from != from || receiver.importer.position() != Some(position) {
             return Ok(());
         }
@@ -85,6 +91,7 @@ impl Engine {
         match self.index.import_page(&mut receiver.importer, bytes) {
             Ok(Received::More) => {
                 receiver.page_received(next);
+                // The leader may have dropped more of its log meanwhile.
                 if receiver.is_useful() { self.request_page() } else { self.restart_transfer(None) }
             }
             Ok(Received::All) => self.install_state(),
@@ -113,9 +120,12 @@ impl Engine {
         if !receiver.is_enough(position) {
             return self.restart_transfer(None);
         }
+        // The next start has to know why this node's log ends before its index. The note is committed with the state.
         if let Some(position) = position {
             note_installed(&self.index, position)?;
         }
+        // The state is durable as soon as it is installed. After a kill, the stored ignore rules of the former one must
+        // not be used with it.
         self.drop_stored_rules()?;
         let before = self.index.position().index;
         match self.index.import_install(importer) {
@@ -127,7 +137,8 @@ impl Engine {
         self.installed(before)
     }
 
-    /// Takes up a state that has replaced the one of entry `before`.
+    /// Takes up a state that has replaced the one of entry `before`. The entries between were never applied here, so
+    /// each part that follows entries has to catch up.
     fn installed(&mut self, before: Index) -> Result<(), Fatal> {
         let had_rules = !self.sightings.ignoring.is_empty();
         self.find_rules()?;
@@ -135,12 +146,13 @@ impl Engine {
         self.keeping.start_over();
         // Its files need a checkpoint, also if no entry follows.
         self.lifecycle.bytes_since_checkpoint += 1;
+        // The old versions of the skipped entries have to be fetched.
         self.begin_backfill(before)?;
         self.snapshots_changed();
         self.mirrors_changed();
         let at = self.index.position();
         let members = self.index.members().clone();
-        // Files of the new state may be as old as the last one that was placed.
+        // Files of the new state may be of any entry, so no wait for an entry ends before they are placed.
         self.inbound.unplaced.begin(Index::ZERO);
         // Files that wait for something may not need it any more.
         let stuck: Vec<_> = self.inbound.stuck.iter().map(|(id, _)| id).collect();
@@ -155,10 +167,13 @@ impl Engine {
         self.require_current_protocol();
         self.note_own_writes_of_state(before)?;
         if self.is_live() {
+            // The state may include this node's proposal in flight, and other members, who make another majority for
+            // offers.
             self.land_in_state()?;
             self.regroup_offers();
+            // The watcher reported no changes where an ignore rule applied, and the new state may lack that rule.
             if had_rules {
-                // Changes were not reported where a rule applied that the new state may lack.
+                // Only a walk finds those files.
                 self.ask_rescan(LocalId::ROOT)?;
             }
             return self.compare_all();
@@ -168,6 +183,7 @@ impl Engine {
         if open != Some(self.incarnation) {
             return Ok(());
         }
+        // That entry would also have told which entries came after a power outage.
         if self.lifecycle.outage.is_some() {
             self.end_outage_here()?;
             // After a kill, no entry would tell it again.

@@ -1,4 +1,8 @@
-//! A state that is being received.
+//! The progress of a *state* that is being received: the whole agreed tree, for a node that lacks entries which the
+//! others have dropped. It is requested a page at a time.
+//!
+//! A state of a given position is the same on every node, so the transfer can outlast a change of the leader. It
+//! *connects* to the leader's log if the leader still has the entries after its position; any other state is useless.
 
 use pickbox_raft_core::ids::{LogPosition, NodeId};
 
@@ -54,7 +58,8 @@ impl StateReceiver {
         }
     }
 
-    /// The log of the leader begins behind `at_least`.
+    /// Notes that `leader` leads, and that its log begins behind `at_least`. The transfer stays with `from` while that
+    /// answers.
     pub(super) fn update_leader(&mut self, leader: NodeId, at_least: LogPosition) {
         self.leader = leader;
         if at_least.index > self.at_least.index {
@@ -73,6 +78,7 @@ impl StateReceiver {
         self.cursor = None;
         self.unanswered = 0;
         self.importer = importer;
+        // The status shows the last refusal until a state is installed.
         self.refused_reason = reason.or(self.refused_reason.take());
     }
 
@@ -115,6 +121,7 @@ impl StateReceiver {
     pub(super) fn is_useful(&self) -> bool {
         match self.importer.position() {
             Some(position) => self.is_enough(Some(position)),
+            // No page has come yet. Only the leader is sure to have a state that is new enough.
             None => self.from == self.leader,
         }
     }

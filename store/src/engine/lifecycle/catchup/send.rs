@@ -1,4 +1,7 @@
-//! Sends the state to other nodes.
+//! Sends the *state*, the whole agreed tree, to nodes that lack entries which the log has dropped.
+//!
+//! A peer asks for one page at a time. All its pages come from one *snapshot* of the index, and the log is kept from
+//! that position on, so that the peer can continue with the entries that follow.
 
 use pickbox_raft_core::ids::{LogPosition, NodeId};
 
@@ -36,6 +39,7 @@ impl Engine {
                     sender.snapshot = None;
                 }
                 self.take_snapshot_for(&mut sender, |has| has.index >= at_least.index)?;
+                // An older state is of no use to the peer. It gets no answer, and asks again.
                 if sender.position().is_some_and(|has| has.index >= at_least.index) {
                     self.send_page(to, &mut sender, Cursor::default())?;
                 }
@@ -46,6 +50,7 @@ impl Engine {
                 if sender.position() == Some(position) {
                     self.send_page(to, &mut sender, cursor)?;
                 } else {
+                    // Pages of two positions do not fit together, so the peer has to begin again.
                     self.send_to_peer(to, &PeerMessage::Gone { position })?;
                 }
             }
@@ -57,7 +62,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Takes a new snapshot if the one of a peer is not suitable and a new one is.
+    /// Takes a new snapshot if the one of a peer is not suitable and a new one is. A suitable one stays, since the peer
+    /// may have pages of it.
     fn take_snapshot_for(
         &mut self,
         sender: &mut StateSender,
@@ -87,7 +93,8 @@ impl Engine {
         self.lifecycle.catchup.end_idle_senders(self.clock.now_ms);
     }
 
-    /// Stops keeping the log for peers that have their last page. One that still lacks later entries fetches a new state.
+    /// Stops keeping the log for peers that have their last page, so that entries with erased contents can be dropped.
+    /// A peer that still lacks later entries fetches a new state.
     pub(in crate::engine) fn end_finished_senders(&mut self) {
         self.lifecycle
             .catchup

@@ -1,4 +1,5 @@
-//! The transfer of a state to one peer.
+//! The transfer of a *state*, the whole agreed tree, to one peer that lacks entries which the log has dropped. The peer
+//! reads a snapshot of the index a page at a time. The limits keep transfers from delaying edits or filling the disk.
 
 use pickbox_raft_core::ids::LogPosition;
 
@@ -24,7 +25,9 @@ const _: () = assert!(PAGE_BYTES <= PAGE_BYTES_MAX);
 /// A peer's request for a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::engine) enum PageRequest {
+    /// The first page of any state that is not older than `at_least`, where the leader's log begins.
     Begin { at_least: LogPosition },
+    /// The page at `cursor` of the state of exactly this position.
     Continue { position: LogPosition, cursor: Cursor },
 }
 
@@ -35,8 +38,10 @@ pub(super) struct StateSender {
     pub(super) snapshot: Option<Snapshot>,
     /// Bytes of entries that were applied before the snapshot was taken.
     pub(super) begun_bytes: u64,
+    /// When the peer last asked for a page.
     pub(super) used_ms: u64,
-    /// Whether the last page was sent. The log is still kept for the peer, but it takes no place of another.
+    /// Whether the last page was sent. The log is still kept for the peer, but it no longer counts against
+    /// [`SERVED_MAX`].
     pub(super) is_sent: bool,
     /// The last request, until it is answered.
     pub(super) request: Option<PageRequest>,

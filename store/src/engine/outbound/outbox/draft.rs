@@ -1,4 +1,8 @@
-//! A change in the making: its operations, and what it knows of the rows in it.
+//! A *draft*: the next proposal while it is put together, with what it knows of the rows in it.
+//!
+//! Parts of a draft can be taken back. That is needed for a *ring* of renames, such as a swap of two names: one entry
+//! *steps aside* to a temporary name, and gets its own name later in the same change. If the ring cannot be completed,
+//! none of it may be sent, or the other hosts would show the temporary name.
 
 use std::collections::BTreeSet;
 
@@ -23,38 +27,45 @@ const NOTE_BYTES: usize = 40;
 #[derive(Debug, Default)]
 pub(super) struct Draft {
     pub(super) ops: Vec<Op>,
+    /// The origin of each operation, in the same order.
     flights: Vec<Flight>,
     rows: Rows,
-    /// The state before the first thing stepped aside for another.
+    /// The state before the first entry of an unfinished ring stepped aside.
     before_ring: Option<Savepoint>,
-    /// Ignore rules that the log does not have yet.
+    /// Edited ignore rules that the log does not have yet. Rows that they would ignore wait, so that no secret is sent
+    /// ahead of the rule that protects it.
     pub(super) rules: Ignored,
-    /// Whether the row that is being drafted, with all that it needs, is a file of such rules.
+    /// Whether the row that is being drafted is an edited ignore file. The renames that it needs then do not wait for
+    /// its rules, since the two would wait for each other.
     pub(super) is_for_rules: bool,
-    /// What the offered files need that it could not take. No rule of order holds these rows back.
+    /// The rows that blocked large files need. No rule of order holds these back, since such rules wait for large
+    /// files.
     pub(super) needed_by_offers: BTreeSet<LocalId>,
+    /// A cache of which rows need which others.
     pub(super) needs: Needs,
-    /// Whether the index of its entry becomes the token of a lock.
+    /// Whether it takes a lock. The position of its entry becomes the lock's token, so it cannot take a second one.
     pub(super) gives_lock: bool,
-    /// The versions that it displaces.
+    /// The versions that it replaces, counted for the guard against mass overwriting.
     pub(super) displaced: DraftCount,
 }
 
-/// What a draft knows of rows.
+/// What a draft knows of its rows. All of this is restored when a part of the draft is taken back.
 #[derive(Clone, Debug, Default)]
 struct Rows {
-    /// The operation that makes each new directory.
+    /// The position of the operation that creates each new row. A new directory has no id in the log yet, so its
+    /// entries refer to it by this.
     made: HashMap<LocalId, u32>,
     /// Rows that are in the draft, or need not be.
     done: HashSet<LocalId>,
     /// Rows that gave up their names and do not have their own yet, with their former places.
     aside: HashMap<LocalId, Location>,
+    /// An estimate of the encoded size of all operations.
     bytes: usize,
     /// The paths whose budget of versions it spends.
     versions: Vec<RelPath>,
-    /// What the last [`Note::Existing`] says.
+    /// What the last [`Note::Existing`] says. Such a note holds for all later creations in the change.
     are_existing: bool,
-    /// The nodes that hold all large contents of the draft.
+    /// The nodes that hold all large contents of the draft; `None` while it has none. They must be a majority.
     holders: Option<BTreeSet<NodeId>>,
 }
 
@@ -66,12 +77,17 @@ pub(super) struct Savepoint {
 }
 
 impl Draft {
+    /// Whether the operations of another row or write fit, if their paths and contents have so many bytes.
     pub(super) fn has_room(&self, bytes: usize) -> bool {
-        self.ops.len() + 4 < OPS_MAX
+        // The margin is for the notes and further operations that a row adds after a single check.
+        let has_room_for_ops = self.ops.len() + 4 < OPS_MAX;
+        // An empty draft takes any size. Otherwise an item with too high an estimate could never be sent.
+        has_room_for_ops
             && (self.ops.is_empty()
                 || self.rows.bytes + bytes + OP_OVERHEAD_BYTES < CHANGE_BYTES_MAX)
     }
 
+    /// Adds an operation, whose paths and contents have so many bytes.
     pub(super) fn push(&mut self, op: Op, flight: Flight, bytes: usize) {
         if let (Flight::Row(row), Op::Create { .. } | Op::CreateApart { .. }) = (&flight, &op)
             && let Ok(at) = u32::try_from(self.ops.len())
@@ -92,15 +108,16 @@ impl Draft {
         }
     }
 
-    /// Says whether the file that is created next was there before the folder was replicated.
+    /// Says whether the file that is created next was there before the folder was replicated, so that an undo keeps it.
+    /// A note is only added when the answer changes.
     pub(super) fn note_existing(&mut self, is_existing: bool) {
         if std::mem::replace(&mut self.rows.are_existing, is_existing) != is_existing {
             self.note(Some(Note::Existing(is_existing)));
         }
     }
 
-    /// Notes a version that counts once the change is sent. One that is taken back must cost nothing, or the changes of a
-    /// ring could use up each other's budgets for ever.
+    /// Notes a version that is charged to its path's budget once the change is sent. One that is taken back must cost
+    /// nothing, or the changes of a ring could use up each other's budgets for ever.
     pub(super) fn count_version(&mut self, path: RelPath) {
         self.rows.versions.push(path);
     }
@@ -118,7 +135,7 @@ impl Draft {
         self.rows.done.insert(id);
     }
 
-    /// Whether this change makes a directory.
+    /// Whether this change creates the file or directory of a row.
     pub(super) fn makes(&self, id: LocalId) -> bool {
         self.rows.made.contains_key(&id)
     }
@@ -176,12 +193,12 @@ impl Draft {
         self.rows.aside.insert(id, home);
     }
 
-    /// The former place of a thing that stepped aside, once.
+    /// Takes the former place of an entry that stepped aside. It no longer counts as aside then.
     pub(super) fn take_home(&mut self, id: LocalId) -> Option<Location> {
         self.rows.aside.remove(&id)
     }
 
-    /// Takes back everything since the first thing stepped aside.
+    /// Gives up an unfinished ring: takes back everything since its first entry stepped aside.
     pub(super) fn take_back(&mut self) {
         if let Some(savepoint) = self.before_ring.take() {
             self.return_to(savepoint);
@@ -192,7 +209,9 @@ impl Draft {
         Savepoint { op_count: self.ops.len(), rows: self.rows.clone() }
     }
 
-    pub(super) fn return_to(&mut self, Savepoint { op_count, rows }: Savepoint) {
+    /// Takes back everything that was added since a savepoint.
+    pub(super) fn return_to(&mut self, savepoint: Savepoint) {
+        let Savepoint { op_count, rows } = savepoint;
         self.ops.truncate(op_count);
         self.flights.truncate(op_count);
         self.rows = rows;

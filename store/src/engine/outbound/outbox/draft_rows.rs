@@ -1,4 +1,8 @@
-//! The operations of one row, for the change in the making.
+//! Turns one row into operations of a *draft*, the next proposal, or says why the row has to wait.
+//!
+//! The caller has already drafted what the row needs, such as its directory. `Drafted::Taken` also means that a row
+//! turned out to need no operation, so that the rows which depend on it go on. A *hold* is a set of changes that await
+//! a person's approval. A large file is *offered* to the other nodes before it can be drafted.
 
 use std::collections::BTreeSet;
 
@@ -24,8 +28,8 @@ use crate::placed::journal::{DiskFacts, OperationKind, ProposedRow};
 use crate::placed::{LocalId, Placed, Seen};
 
 impl Engine {
-    /// Puts a row into a draft that has everything that the row needs. If another row needs its name, its content
-    /// may follow later.
+    /// Puts a row into a draft that has everything that the row needs. `dependency` says why another row needs this one
+    /// first, if one does.
     pub(super) fn draft_row(
         &mut self,
         id: LocalId,
@@ -47,7 +51,8 @@ impl Engine {
             Some(row) => {
                 self.go_back(id, draft);
                 let drafted = self.draft_weighed(id, &row, draft, Self::draft_decision)?;
-                // A thing that goes into it needs the directory, not only its name.
+                // If another row only needs this one out of the way, the rename can go without the content, which may
+                // take long. A row that goes into this one needs the directory itself.
                 let is_name_enough = dependency.is_some_and(|why| why != Dependency::Directory);
                 if matches!(drafted, Drafted::Blocked(_)) && is_name_enough {
                     self.draft_name(id, &row, draft)?.unwrap_or(drafted)
@@ -62,7 +67,7 @@ impl Engine {
         Ok(drafted)
     }
 
-    /// Drafts a row with `step`, unless it is held as part of a mass overwrite.
+    /// Drafts a row with `step`, unless a guard against mass changes keeps it back.
     fn draft_weighed(
         &mut self,
         id: LocalId,
@@ -70,9 +75,12 @@ impl Engine {
         draft: &mut Draft,
         step: fn(&mut Self, LocalId, &Placed, &mut Draft) -> Result<Drafted, Fatal>,
     ) -> Result<Drafted, Fatal> {
+        // The change is in a hold, or goes into one because it would make many files ignored. Deletions have passed
+        // their own check before they were queued. `HeldDeletion` stands for any kind of hold.
         if row.seen.is_some() && (self.pending.is_held(id) || self.holds_rules(id, row)?) {
             return Ok(Drafted::Blocked(Blocker::HeldDeletion));
         }
+        // Too many overwrites would push the former versions out of the other hosts' histories.
         let cost = match self.weigh_overwrite(id, row, &draft.displaced)? {
             Ok(cost) => cost,
             Err(blocker) => return Ok(Drafted::Blocked(blocker)),
@@ -84,29 +92,40 @@ impl Engine {
         Ok(drafted)
     }
 
+    /// Drafts the deletion of a row whose file is gone.
     fn draft_deletion(
         &mut self,
         id: LocalId,
         row: &Placed,
         draft: &mut Draft,
     ) -> Result<Drafted, Fatal> {
-        let Some(base) = row.base.clone().filter(|_| self.pending.is_queued(id)) else {
+        // Without a base, the log has nothing to delete.
+        let Some(base) = row.base.clone() else { return Ok(Drafted::Taken) };
+        // Only a queued deletion has passed the mass-deletion check.
+        if !self.pending.is_queued(id) {
             return Ok(Drafted::Taken);
-        };
+        }
+        // A large file that moved to a new name may be corrupt here. The other nodes then have the only sound copies,
+        // and must keep them until a majority holds the content for the new name.
         if let Some(new) = self.awaited_new_name(&base.view.body)? {
             return Ok(Drafted::Blocked(Blocker::NewName(new)));
         }
+        // Git can keep its refs in tables, which a list names. The deletion of a table waits until the list is decided,
+        // and is undone if a list that has won a conflict still needs the table. Otherwise branches would be lost.
         match self.table_deletion(&base)? {
             TableDeletion::Send => {}
             TableDeletion::Wait(list) => {
                 return Ok(Drafted::Blocked(Blocker::Needs(list, Delay::Other)));
             }
             TableDeletion::Undo => {
+                // Without a row, the log's file is placed anew.
                 self.set_row(id, None)?;
                 self.inbound.unplaced.insert(base.id);
                 return Ok(Drafted::Taken);
             }
         }
+        // The log may still have ignored files in a deleted directory, which would never be empty with them. This
+        // deletes only their records: they stay on the disks.
         for (id, record) in self.ignored_below(base.id, OPS_MAX)? {
             if !draft.has_room(0) {
                 return Ok(Drafted::Full);
@@ -117,6 +136,7 @@ impl Engine {
         if !draft.has_room(0) {
             return Ok(Drafted::Full);
         }
+        // The deletion of an ignore file must not release the files that it has kept on their hosts.
         if let Some(op) = self.keeps_ignored(id, row) {
             draft.push(op, Flight::Forgotten, 0);
         }
@@ -125,6 +145,8 @@ impl Engine {
         Ok(Drafted::Taken)
     }
 
+    /// Drafts a row whose file exists. It is compared with the log again, since either may have changed while it
+    /// waited.
     fn draft_decision(
         &mut self,
         id: LocalId,
@@ -132,16 +154,20 @@ impl Engine {
         draft: &mut Draft,
     ) -> Result<Drafted, Fatal> {
         if !self.pending.is_queued(id) {
-            // Its content is not known yet.
+            // Another row needs this one, which is queued only once its content is known.
             return Ok(Drafted::Blocked(self.content_blocker(id)));
         }
+        // This change was committed many times without effect. Without a rest it would flood the log.
         if let Some(until_ms) = self.pending.rests_until_ms(id) {
             return Ok(Drafted::Blocked(Blocker::Repeats { until_ms }));
         }
+        // The log takes no path of this length, so waiting would not help.
         if self.path_of_row(id)?.is_some_and(|path| path.as_bytes().len() > PATH_BYTES_MAX) {
             self.leave_out(id, LeftOut::TooLong)?;
             return Ok(Drafted::Taken);
         }
+        // An edited ignore file would ignore this row, which may be a secret, so the rules go first. If they are in a
+        // hold, the row is reported as waiting for a person too.
         if self.waits_for_rules(id, row, &draft.rules)? {
             let is_held = self.edited_rules().into_iter().any(|id| self.pending.is_held(id));
             return Ok(Drafted::Blocked(if is_held {
@@ -154,6 +180,7 @@ impl Engine {
         if self.settle_ignored(id, row)? {
             return Ok(Drafted::Blocked(Blocker::Rules));
         }
+        // An ignore file above cannot be decoded, and may be meant to cover this new file. It stays on this host.
         if self.withholds_new(id, row)? {
             return Ok(Drafted::Taken);
         }
@@ -163,6 +190,7 @@ impl Engine {
         };
         let actual = match self.actual(row)? {
             Actual::Unread => {
+                // Settling the row asks for a reading of its file.
                 self.settle(id)?;
                 return Ok(Drafted::Blocked(Blocker::Unsettled));
             }
@@ -172,6 +200,7 @@ impl Engine {
             Decision::Create => self.draft_create(id, row, draft),
             Decision::Propose(parts) => self.draft_parts(id, row, parts, draft),
             _ => {
+                // There is nothing to send any more. Settling the row starts whatever is due instead.
                 self.settle(id)?;
                 Ok(Drafted::Taken)
             }
@@ -187,7 +216,8 @@ impl Engine {
         draft: &mut Draft,
     ) -> Result<Option<Drafted>, Fatal> {
         let Some(base) = &row.base else { return Ok(None) };
-        // A rename that an ignore file needs cannot wait for that file's rules.
+        // A rename must neither overtake the rules that would ignore it, nor escape the hold that it is in for making
+        // many files ignored. But a rename that an ignore file needs cannot wait for that file's rules.
         let waits = !draft.is_for_rules && self.waits_for_rules(id, row, &draft.rules)?;
         if waits || self.is_held_rules(id) {
             return Ok(None);
@@ -198,6 +228,7 @@ impl Engine {
             return Ok(Some(Drafted::Full));
         }
         let flown = ProposedRow { id, what: OperationKind::Move, facts: DiskFacts::of(row) };
+        // If the rename makes a backup, the log must know, or another host's edit would be hidden in the backup.
         draft.note(self.backup_note(row, base)?);
         draft.push(Op::Move { id: base.id, to }, Flight::Name(flown), bytes);
         Ok(Some(Drafted::Taken))
@@ -227,7 +258,7 @@ impl Engine {
     }
 
     /// Moves a thing that stepped aside back to its former place, before it goes to its own. The log may refuse the
-    /// last step, if another node moved a directory above; then the thing must not keep the temporary name.
+    /// last step if another node has moved a directory above, and the thing must not keep the temporary name then.
     fn go_back(&self, id: LocalId, draft: &mut Draft) {
         if let Some(home) = draft.take_home(id)
             && let Ok(Some(file)) = self.file_of(id)
@@ -250,6 +281,7 @@ impl Engine {
     /// The place of a row for a proposal; `None` while its directory is neither in the log nor in the draft.
     fn location_of(&self, row: &Placed, draft: &Draft) -> Result<Option<Location>, Fatal> {
         let (parent, above, name) = if row.parent == LocalId::QUARANTINE {
+            // A file in quarantine is proposed for the place in the folder where it belongs.
             let home = self.home_in_log(row)?;
             let Some(directory) = home.directory() else { return Ok(None) };
             (Some(Parent::Id(directory)), self.path_of_file(directory)?, home.name)
@@ -265,24 +297,33 @@ impl Engine {
         }))
     }
 
+    /// Drafts the creation of a file, link or directory that the log does not have.
     fn draft_create(
         &mut self,
         id: LocalId,
         row: &Placed,
         draft: &mut Draft,
     ) -> Result<Drafted, Fatal> {
+        // A database that got commits after it was replaced has come back under another name. It is proposed under its
+        // former one, so that the log lists it as a conflict.
         let lost_name = self.databases.lost_name(id).filter(|_| row.base.is_none());
         let renamed = lost_name.map(|name| Placed { name: name.clone(), ..row.clone() });
         let Some(at) = self.location_of(renamed.as_ref().unwrap_or(row), draft)? else {
             return Ok(Drafted::Blocked(Blocker::Directory));
         };
+        // If another host has swapped a directory into this name, a new one here is merged into that, or becomes a
+        // conflict copy (`Apart`).
         let how = self.new_directory(id, row)?;
         if let NewDirectory::Merged(into) = how {
             return Ok(Drafted::Blocked(Blocker::Merge(into)));
         }
+        // Events for single entries can overtake the listing of a new directory. Its ignore file has to be known before
+        // any of them is sent, and they all wait for the directory.
         if row.is_seen_directory() && self.has_unreported_rules(id)? {
             return Ok(Drafted::Blocked(Blocker::Rules));
         }
+        // Programs on two hosts could answer each other for ever by creating a file again, so its path has a budget. A
+        // directory has none: all its entries would have to wait too.
         if !row.is_seen_directory()
             && let Err(rate) = self.outbound.traffic.pace.check(&at.path, self.clock.now_ms)
         {
@@ -297,6 +338,8 @@ impl Engine {
             return Ok(Drafted::Full);
         }
         draft.count_version(at.path.clone());
+        // The notes tell the log what only this host knows: that the file is older than the cluster, that it is one of
+        // git's, that it is a late edit of a replaced file, or that a directory was moved in.
         draft.note_existing(self.is_first_file(row));
         draft.note(note.or_else(|| self.late_edit_note(row)).or_else(|| self.moved_in_note(id)));
         let op = if how == NewDirectory::Apart {
@@ -314,6 +357,7 @@ impl Engine {
         Ok(self.index.record(id)?.is_some_and(|record| record.author != self.me))
     }
 
+    /// Drafts the changes of a file that the log has: of its place, and of its content or else its attributes.
     fn draft_parts(
         &mut self,
         id: LocalId,
@@ -334,7 +378,8 @@ impl Engine {
         }
         let mut ops = Vec::new();
         if parts.place == Part::Change {
-            // If it was edited too, the log finds any conflict by its base.
+            // If the rename makes a backup, the note keeps another host's edit from being hidden in it. A file that was
+            // also edited needs none: the log finds any conflict by its base.
             let note = self.backup_note(row, &base)?.filter(|_| parts.content == Part::Keep);
             ops.push((note, Op::Move { id: base.id, to: at.clone() }, OperationKind::Move));
         }
@@ -344,16 +389,21 @@ impl Engine {
                 Ok(noted) => noted,
                 Err(blocker) => return Ok(Drafted::Blocked(blocker)),
             };
+            // If this disk has followed another host's rename since the edit, the log gets the place at which the edit
+            // was made. The edit is in conflict with a file that has taken that place.
             let former = self.place_of_edit(base.id)?.filter(|_| parts.place == Part::Keep);
             bytes += new.bytes() + former.as_ref().map_or(0, |at| at.path.as_bytes().len());
             let at = former.unwrap_or(at);
+            // `keep` names the attributes that were not changed here, so that another host's change of them survives.
             let keep = Keep::same(&base.view.attributes, &new.attributes);
             let version = base.version.clone();
             let op = Op::Replace { id: base.id, base: version, at, new, keep };
             ops.push((note, op, OperationKind::Content));
         } else if parts.attributes == Part::Change {
+            // Only the attributes that differ from the base were changed here. The others are sent as the log has them.
             let known = &base.view.attributes;
-            let agreed = self.agreed(base.id)?.map_or(known.clone(), |a| a.view.attributes);
+            let agreed =
+                self.agreed(base.id)?.map_or(known.clone(), |agreed| agreed.view.attributes);
             let actual = row.seen.as_ref().map_or(agreed.clone(), Seen::attributes);
             let keep = Keep::same(known, &actual);
             let attributes = merged_attributes(&agreed, known, actual);
@@ -367,6 +417,8 @@ impl Engine {
         if is_answer {
             draft.count_version(path);
         }
+        // An ignore file that was deleted and made again looks like an edit to the log. It must not release the files
+        // that the former one has kept on their hosts.
         if let Some(op) = self.keeps_ignored(id, row) {
             draft.push(op, Flight::Forgotten, 0);
         }
@@ -378,7 +430,8 @@ impl Engine {
         Ok(Drafted::Taken)
     }
 
-    /// As [`Self::incoming`], with the note that the log needs for that content.
+    /// The content of a row for an operation, or why it has to wait. Git's index and its list of tables get a note, by
+    /// which the log tells a real change from a mere refresh in a conflict.
     fn noted_incoming(
         &mut self,
         id: LocalId,
@@ -402,11 +455,13 @@ impl Engine {
         let Some(seen @ Seen { body: Some(body), .. }) = &row.seen else {
             return Ok(Err(Blocker::Unsettled));
         };
+        // If the file may be corrupt, its bytes must not spread. It is checked, or a sound copy is fetched and sent.
         if let Some(blocker) = self.wait_for_sound_copy(id, row)? {
             return Ok(Err(blocker));
         }
         let inline = match body {
             Body::File { size, content } if *size > INLINE_BYTES_MAX => {
+                // The log has only the hash of a large file, so the bytes must be on a majority before it names them.
                 let Some(holders) = self.majority_with(id, *content) else {
                     self.offer(id, row)?;
                     // A file cannot be offered while a directory above it is in quarantine.
@@ -434,13 +489,14 @@ impl Engine {
         if self.pending.is_offered(id) { Blocker::Content } else { Blocker::Unsettled }
     }
 
-    /// The bytes of a small file, from memory or read again.
+    /// The bytes of a small file, from memory or read again. `None` if the file no longer has this content.
     fn small_bytes(
         &mut self,
         id: LocalId,
         row: &Placed,
         content: ContentId,
     ) -> Result<Option<Vec<u8>>, Fatal> {
+        // The version of a database in use is a consistent copy, which cannot be read from its file again.
         if let Some(data) =
             self.outbound.data.get(id, content).or(self.databases.small_copy(id, content))
         {
@@ -448,6 +504,8 @@ impl Engine {
         }
         match self.dir(row.parent).and_then(|dir| dir.read_small(&row.name, INLINE_BYTES_MAX)) {
             Ok((_, Some(data))) if content.names(&data) => Ok(Some(data)),
+            // Other bytes under the same times may be corruption. A new look would take them for an edit and spread them,
+            // so the row waits for the verdict.
             Ok((stat, Some(data)))
                 if self.suspects_rot_in_change(id, row, &stat, ContentId::of(&data))? =>
             {
@@ -469,6 +527,7 @@ impl Engine {
     }
 }
 
+/// The origin of an operation that stands for a row, with the state of its file as it is proposed.
 fn flight(id: LocalId, what: OperationKind, row: &Placed) -> Flight {
     Flight::Row(ProposedRow { id, what, facts: DiskFacts::of(row) })
 }

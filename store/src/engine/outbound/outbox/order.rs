@@ -12,6 +12,9 @@
 //! A change that depends on a thing with an unknown future waits, and no other change does. Changes can depend on each
 //! other in a ring, when two names are swapped or a directory moves into its successor. Then one thing steps aside to a
 //! temporary name, and moves to its own place at the end of the same change.
+//!
+//! A *thing* is a file, link or directory. This order only has to make one host's own changes apply. Where another
+//! node's change is in the way, nothing waits: the log treats that as a conflict when it applies the change.
 
 use pickbox_types::name::{DEPTH_MAX, Name};
 use pickbox_types::reconcile::Part;
@@ -130,14 +133,19 @@ struct Visit {
 
 /// What a thing needs before it can go into the change.
 enum Need {
+    /// It can go in now.
     Nothing,
+    /// It depends on something that cannot go into this change.
     Wait(Blocker),
+    /// This other thing has to go in first.
     First(LocalId, Dependency),
 }
 
 /// Puts a thing into the change, after everything that it needs.
 pub(super) fn draft_first(places: &mut impl Places, id: LocalId) -> Result<Drafted, Fatal> {
+    // Each thing on this stack waits for the one after it.
     let mut visits = vec![Visit { id, dependency: None, looked: None }];
+    // The things that have a temporary name, and still have to get their own.
     let mut aside = Vec::new();
     let mut has_ring = false;
     loop {
@@ -160,7 +168,9 @@ pub(super) fn draft_first(places: &mut impl Places, id: LocalId) -> Result<Draft
                     visits.push(Visit { id, dependency: Some(dependency), looked: None });
                     continue;
                 };
-                // A ring. Each ring has a thing that only needs to give up its name.
+                // A ring: the needed thing is itself waiting on the stack. Each ring has a thing that only needs to
+                // give up its name, which is the needed one or one after it. That thing steps aside, and the search
+                // goes on with the one that wanted its name.
                 let named = |visit: &Visit| visit.dependency == Some(Dependency::Name);
                 let at = match dependency {
                     Dependency::Name => Some(at),
@@ -179,9 +189,11 @@ pub(super) fn draft_first(places: &mut impl Places, id: LocalId) -> Result<Draft
         };
         if drafted != Drafted::Taken {
             if has_ring {
+                // Half a ring would leave a thing under its temporary name.
                 places.take_back();
             }
             return Ok(match drafted {
+                // The reason is that of another thing, so the caller is told which one its thing waits for.
                 Drafted::Blocked(blocker) if visited != id => {
                     Drafted::Blocked(blocker.behind(visited))
                 }
@@ -191,6 +203,7 @@ pub(super) fn draft_first(places: &mut impl Places, id: LocalId) -> Result<Draft
     }
 }
 
+/// The next need of a thing, by the four rules at the top of this file.
 fn need(places: &mut impl Places, visit: &mut Visit) -> Result<Need, Fatal> {
     let id = visit.id;
     let Standing { parent, name, kind, was } = match places.planned_change(id)? {
@@ -206,19 +219,25 @@ fn need(places: &mut impl Places, visit: &mut Visit) -> Result<Need, Fatal> {
     if !places.has_directory(parent)? {
         return Ok(match places.planned_change(parent)? {
             PlannedChange::Stand(_) => Need::First(parent, Dependency::Directory),
+            // The directory awaits a person's approval. The thing gets that reason too, so that it is not reported as
+            // about to be sent.
             PlannedChange::Waits(Blocker::HeldDeletion) => Need::Wait(Blocker::HeldDeletion),
             _ => Need::Wait(Blocker::Directory),
         });
     }
+    // The name has to be free, unless the thing has it already.
     let moves = was.is_none_or(|was| was.place == Part::Change);
     if moves && let Some(there) = places.at(parent, &name)?.filter(|there| *there != id) {
         match places.planned_change(there)? {
             // Another node put it there, so the log decides.
             PlannedChange::Stay => {}
+            // A new thing at the name of a deleted one becomes its next version, because editors save that way. Not so a
+            // file or link in place of a directory, which has to be emptied and deleted first.
             PlannedChange::Delete { kind: gone, .. }
                 if was.is_none() && (kind == TreeKind::Directory || gone == TreeKind::Leaf) =>
             {
                 places.inherit(id, there)?;
+                // It is in the log now, so its needs are different.
                 return need(places, visit);
             }
             PlannedChange::Waits(blocker)
@@ -230,6 +249,7 @@ fn need(places: &mut impl Places, visit: &mut Visit) -> Result<Need, Fatal> {
             }
         }
     }
+    // The other two rules are about things that are directories in the log.
     if was.is_none_or(|was| was.kind == TreeKind::Leaf) {
         return Ok(Need::Nothing);
     }
@@ -264,8 +284,11 @@ fn empty(places: &mut impl Places, visit: &mut Visit) -> Result<Need, Fatal> {
     Ok(Need::Nothing)
 }
 
-/// The thing that must leave a directory before the directory can go into `parent`.
+/// The thing that must leave the directory `id` before that can go into `parent`. After `mv a/b b; mv a b/a`, the log
+/// still has `b` below `a`, and would refuse to move `a` below itself.
 fn way_out(places: &mut impl Places, id: LocalId, parent: LocalId) -> Result<Need, Fatal> {
+    // The walk goes up from `parent` in the log. It remembers the first directory that moves away, and why one with an
+    // unknown future waits. Both matter only if it meets `id`.
     let mut first = None;
     let mut waits = None;
     let mut at = Some(parent);
@@ -291,6 +314,7 @@ fn way_out(places: &mut impl Places, id: LocalId, parent: LocalId) -> Result<Nee
         }
         at = places.above(here)?;
     }
+    // The walk did not reach the top within the greatest depth of a path, so no order is known to be safe.
     Ok(Need::Wait(Blocker::Unsettled))
 }
 

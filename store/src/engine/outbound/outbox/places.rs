@@ -1,4 +1,9 @@
-//! Answers the questions that the order of a change asks about the log and this disk.
+//! Tells the search for an order of changes (`order.rs`) what the log and this disk have, and what each row is to do.
+//!
+//! The search puts a row into a *draft*, the next proposal, after the rows that it needs. The answers describe the log
+//! as it will be with the draft so far. For each row they say `Stay` (it sends no change of place or kind, so nothing
+//! waits for it), `Waits` (it cannot go now, and neither can what depends on it), `Delete` or `Stand` (it gets a
+//! place).
 
 use pickbox_types::name::Name;
 use pickbox_types::reconcile::{Agreed, Base, Part};
@@ -21,7 +26,8 @@ struct Drafting<'a> {
     draft: &'a mut Draft,
     /// The row for which the others are drafted.
     top: LocalId,
-    /// Whether the draft is for a large file, which other files wait for.
+    /// Whether the draft is for a large file. Other changes wait for such a file, so the rows that it needs must not
+    /// wait for large files in turn.
     is_large: bool,
 }
 
@@ -30,15 +36,18 @@ fn kind_of(body: &Body) -> TreeKind {
 }
 
 impl Engine {
-    /// Puts a row into a draft, after everything that it needs. `is_large` says that a large file needs it.
+    /// Puts a row into a draft, after everything that it needs. `is_large` says that it is a large file or that one
+    /// needs it, and exempts it from the waits for large files.
     pub(super) fn draft_in_order(
         &mut self,
         id: LocalId,
         is_large: bool,
         draft: &mut Draft,
     ) -> Result<Drafted, Fatal> {
+        // The renames that an edited ignore file needs must not wait for its rules.
         draft.is_for_rules = self.rules_edited_in(id).is_some();
-        // A link does not need its target, so it goes on if that is blocked: the target may be waiting for the link's name.
+        // The renames that put a link's target in place go first, or the link would lead nowhere for a while. If one is
+        // blocked, the link goes on all the same: the target may be waiting for the link's name.
         for renamed in self.renamed_on_way_of(id)? {
             match draft_first(
                 &mut Drafting { engine: self, draft, top: renamed, is_large: false },
@@ -64,10 +73,13 @@ impl Engine {
             // Another node edited it, so it comes back.
             return Ok(PlannedChange::Stay);
         }
+        // It is ignored here, and what happens to an ignored file is not sent.
         if self.is_asleep(base.id)? {
             return Ok(PlannedChange::Stay);
         }
         let kind = kind_of(&base.view.body);
+        // A deletion must pass the mass-deletion check, or be approved, before it is queued. Until then it is still
+        // reported as a deletion, so that a new file at its name can become the next version instead.
         let blocker = if self.pending.is_held(id) {
             Some(Blocker::HeldDeletion)
         } else if self.pending.is_weighing(id) {
@@ -75,6 +87,7 @@ impl Engine {
         } else if self.pending.is_queued(id) {
             if is_large { None } else { self.wait_for_offer(id)? }
         } else {
+            // Its deletion has not come to that check yet. Settling the row starts it.
             self.settle(id)?;
             return Ok(PlannedChange::Waits(Blocker::Unsettled));
         };
@@ -90,7 +103,8 @@ impl Engine {
         agreed: &Agreed,
     ) -> Result<PlannedChange, Fatal> {
         let place = self.place_of(row)?;
-        // If only the log moved it or changed its kind since then, this disk follows the log.
+        // A user moved it only if its place differs from both. If only the log has moved it or changed its kind since
+        // the base, this disk follows the log.
         let moved = place != base.view.place && place != agreed.view.place;
         let was = LoggedState {
             kind: kind_of(&agreed.view.body),
@@ -98,9 +112,11 @@ impl Engine {
         };
         let now = if now == folder::Kind::Directory { TreeKind::Directory } else { TreeKind::Leaf };
         let kind = if now == kind_of(&base.view.body) { was.kind } else { now };
+        // An edit in place needs no other row first.
         if !moved && kind == was.kind {
             return Ok(PlannedChange::Stay);
         }
+        // Its new directory has itself gone missing, so its path is not known.
         if moved && !self.is_standing(row.parent)? {
             return Ok(PlannedChange::Waits(Blocker::Directory));
         }
@@ -113,7 +129,7 @@ impl Engine {
     /// The change of a thing that the log does not have.
     fn change_of_new(&self, id: LocalId, row: &Placed, now: folder::Kind) -> PlannedChange {
         if !self.pending.is_queued(id) {
-            // This includes a directory with nothing to propose: the things in it wait for its future.
+            // It is not read yet, or not to be sent as it is. If it is a directory, the things in it wait for its future.
             return PlannedChange::Waits(Blocker::Unsettled);
         }
         let kind =
@@ -128,6 +144,7 @@ impl Places for Drafting<'_> {
     fn planned_change(&mut self, id: LocalId) -> Result<PlannedChange, Fatal> {
         let Self { engine, draft, top, is_large } = self;
         let is_large = *is_large;
+        // The log cannot take a refused row, so others would wait for it for ever.
         if draft.is_done(id) || engine.pending.is_refused(id) {
             return Ok(PlannedChange::Stay);
         }
@@ -136,6 +153,8 @@ impl Places for Drafting<'_> {
             // The engine moved it out of the folder, not a user.
             return Ok(PlannedChange::Stay);
         }
+        // It has left its place, or another row has taken its name. It is not known yet whether it was renamed or
+        // deleted.
         if engine.pending.is_missing(id) || engine.tables()?.is_nameless(id)? {
             return Ok(PlannedChange::Waits(Blocker::Unsettled));
         }
@@ -143,9 +162,12 @@ impl Places for Drafting<'_> {
             Some(base) => engine.agreed(base.id)?,
             None => None,
         };
+        // The rule `order=strict` also applies to a row that is only drafted because another one needs it.
         if !is_large && let Some(blocker) = engine.wait_strictly(id, *top, &mut draft.needs)? {
             return Ok(PlannedChange::Waits(blocker));
         }
+        // In this very draft it took over a deleted file of a service. Such a file has to go together with the
+        // service's databases, and only the next draft can arrange that.
         if engine.writers.awaits_next_draft(id) {
             return Ok(PlannedChange::Waits(Blocker::Commits));
         }
@@ -154,8 +176,10 @@ impl Places for Drafting<'_> {
             (None, Some(base), Some(agreed)) => {
                 engine.change_of_deleted(id, is_large, base, agreed)
             }
+            // Neither the disk nor the log has it.
             (None, ..) => Ok(PlannedChange::Stay),
-            // A new directory does not wait: it may hold the large file that the others wait for.
+            // A change must not overtake the large files that it follows or leads to. A new directory does not wait: it
+            // may hold the large file that the others wait for.
             (Some(now), base, _)
                 if !is_large
                     && (now != folder::Kind::Directory || base.is_some())
@@ -163,6 +187,8 @@ impl Places for Drafting<'_> {
             {
                 Ok(PlannedChange::Waits(blocker))
             }
+            // A directory that was moved or made readable waits for the earlier deletions in it. Otherwise `rm
+            // secret/*; chmod 755 secret` would show the secrets on other hosts.
             (Some(folder::Kind::Directory), ..)
                 if let Some(blocker) = engine.deletions_first(id, &row)? =>
             {
@@ -176,6 +202,7 @@ impl Places for Drafting<'_> {
     }
 
     fn has_directory(&mut self, id: LocalId) -> Result<bool, Fatal> {
+        // A row in quarantine is proposed for its place in the folder, which is looked up when it is drafted.
         if matches!(id, LocalId::ROOT | LocalId::QUARANTINE) || self.draft.makes(id) {
             return Ok(true);
         }
@@ -185,7 +212,9 @@ impl Places for Drafting<'_> {
         if self.draft.is_done(id) || record.is_none_or(|record| record.body == Body::Directory) {
             return Ok(true);
         }
-        // Another node replaced it with a file. The log puts the things that go into it beside that file.
+        // The log has a file there. If this disk turns that into a directory, that change goes first. If it sends
+        // nothing, another node has replaced the directory, and waiting would never end: the log puts the things that
+        // go into it beside that file.
         Ok(matches!(self.planned_change(id)?, PlannedChange::Stay))
     }
 
@@ -193,13 +222,16 @@ impl Places for Drafting<'_> {
         let Some(parent) = self.engine.file_of(parent)? else { return Ok(None) };
         let Some(file) = self.engine.index.lookup(parent, name)? else { return Ok(None) };
         let there = self.engine.row_of(file)?;
+        // The draft may have freed the name already.
         Ok(there.filter(|there| !self.draft.has_left(*there)))
     }
 
     fn above(&mut self, id: LocalId) -> Result<Option<LocalId>, Fatal> {
-        let in_log = self.engine.file_of(id)?.filter(|_| !self.draft.is_done(id));
-        let Some(file) = in_log else { return Ok(self.engine.row(id)?.map(|row| row.parent)) };
-        let mut at = file;
+        let mut at = match self.engine.file_of(id)? {
+            Some(file) if !self.draft.is_done(id) => file,
+            // It is new or in the draft, so the log will have it where this disk does.
+            _ => return Ok(self.engine.row(id)?.map(|row| row.parent)),
+        };
         // Skips directories that this disk does not have.
         while let Some(record) = self.engine.index.record(at)? {
             at = record.parent;
@@ -223,6 +255,7 @@ impl Places for Drafting<'_> {
             self.engine.index.children(directory, after.as_ref(), 1)?.pop()
         {
             *after = Some(name);
+            // An entry without a row never was on this disk, so there is no change of it to wait for.
             if let Some(below) = self.engine.row_of(file)? {
                 return Ok(Some(below));
             }

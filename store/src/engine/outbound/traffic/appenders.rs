@@ -1,5 +1,8 @@
 //! Finds files to which several hosts keep appending, such as a shared log. Appends are not merged, so their lines end
 //! up in conflict copies.
+//!
+//! This only leads to a notice in the status. It is a guess from the sizes of versions, so forgetting a file costs
+//! nothing but a later notice.
 
 use std::collections::BTreeMap;
 
@@ -12,19 +15,22 @@ use crate::engine::state::Engine;
 
 /// A host that has not written to a file for so long has stopped.
 const WINDOW_MS: u64 = 10 * 60 * 1_000;
-/// A host keeps appending if the file was longer so many times than when it wrote before.
+/// A host keeps appending if the file was longer so many times than when it wrote before. A single longer version is an
+/// ordinary edit.
 const GROWTHS_MIN: u8 = 2;
-/// Growths that are counted. Each version that is not longer takes one away, so a rotation is no reason to start over.
+/// The most growths that are counted. Each version that is not longer takes one away. So the rotation of a log does not
+/// end the notice, but a few ordinary edits do.
 const GROWTHS_MAX: u8 = 4;
-/// Files that are followed.
+/// The most files that are followed.
 const FILES_MAX: usize = 1_024;
-/// Files that STATUS names.
+/// The most files that the status names.
 const NAMED_MAX: usize = 5;
 
 /// The recent writers of files.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Appenders(BTreeMap<FileId, BTreeMap<NodeId, Writer>>);
 
+/// What one host last wrote to a file, and how often the file had grown.
 #[derive(Clone, Copy, Debug)]
 struct Writer {
     size: u64,
@@ -42,7 +48,10 @@ impl Appenders {
     /// Counts a version of a file, or of one of its conflict copies.
     fn wrote(&mut self, file: FileId, node: NodeId, size: u64, now_ms: u64) {
         if self.0.len() >= FILES_MAX && !self.0.contains_key(&file) {
-            self.0.retain(|_, all| all.values().filter(|it| it.is_recent(now_ms)).count() > 1);
+            // Files with a single writer go first. If that frees too little, this search would soon run again, so all go.
+            self.0.retain(|_, writers| {
+                writers.values().filter(|writer| writer.is_recent(now_ms)).count() > 1
+            });
             if self.0.len() >= FILES_MAX / 2 {
                 self.0.clear();
             }
@@ -59,9 +68,13 @@ impl Appenders {
     /// The files to which several hosts keep appending, with these hosts.
     fn shared(&self, now_ms: u64) -> impl Iterator<Item = (FileId, Vec<NodeId>)> {
         self.0.iter().filter_map(move |(file, writers)| {
-            let appends = |it: &Writer| it.is_recent(now_ms) && it.growths >= GROWTHS_MIN;
-            let nodes: Vec<_> =
-                writers.iter().filter(|(_, it)| appends(it)).map(|(node, _)| *node).collect();
+            let appends =
+                |writer: &Writer| writer.is_recent(now_ms) && writer.growths >= GROWTHS_MIN;
+            let nodes: Vec<_> = writers
+                .iter()
+                .filter(|(_, writer)| appends(writer))
+                .map(|(node, _)| *node)
+                .collect();
             (nodes.len() > 1).then_some((*file, nodes))
         })
     }
@@ -76,6 +89,8 @@ impl Engine {
         outcomes: &[Outcome],
     ) -> Result<(), Fatal> {
         for (op, outcome) in change.ops.iter().zip(outcomes) {
+            // An edit counts whether it won or lost a conflict. A creation counts only if it met another host's file at
+            // that name, since it is then a write to the same path.
             if let (Op::Replace { new, .. }, _) | (Op::Create { new, .. }, Outcome::Conflict { .. }) =
                 (op, outcome)
                 && let Body::File { size, .. } = new.body
@@ -84,6 +99,7 @@ impl Engine {
                 | Outcome::History { winner: id } = *outcome
                 && let Some(record) = self.index.record(id)?
             {
+                // Appends that collide end up in conflict copies, so those count for the original.
                 let file = record.conflict_of.unwrap_or(id);
                 self.outbound.traffic.appenders.wrote(file, origin, size, self.clock.now_ms);
             }
@@ -95,7 +111,8 @@ impl Engine {
     pub(in crate::engine) fn appender_notices(&self) -> Result<Vec<String>, Fatal> {
         let mut notices = Vec::new();
         for (file, nodes) in self.outbound.traffic.appenders.shared(self.clock.now_ms) {
-            // git's index and reflogs grow too when people take turns on several hosts.
+            // Git's index and reflogs grow too when people take turns on several hosts. The advice would be wrong for
+            // them.
             if notices.len() < NAMED_MAX
                 && let Some(path) = self.index.path_of(file)?
                 && self.repository_of_file(file)?.is_none()

@@ -1,4 +1,5 @@
-//! The paths with the most replicated bytes in the last hour.
+//! Finds the paths with the most replicated bytes in the last hour, for the status. An exact count of each path would
+//! need memory without a bound.
 //!
 //! This is a sketch of bounded size, "space saving" (Metwally, Agrawal, El Abbadi, 2005). When it is full, the half
 //! with the lowest counts is dropped, and new paths begin with the highest of these counts as their possible error. A
@@ -36,7 +37,7 @@ impl Count {
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Busiest {
     hour: u64,
-    /// The highest count that was dropped.
+    /// The highest count that was dropped last. A path that is not in the sketch may have had up to this.
     dropped: Count,
     counts: HashMap<RelPath, Count>,
 }
@@ -52,12 +53,16 @@ impl Busiest {
         if self.counts.len() >= PATHS_MAX {
             self.drop_lower_half();
         }
+        // The path may have been dropped before. It begins with what it may have had, or a busy path that comes in
+        // small pieces could be dropped again each time. That part is noted as its error, and is not reported.
         let Count { now, before, .. } = self.dropped;
         let count =
             Count { now: now.saturating_add(bytes), before, error_now: now, error_before: before };
         self.counts.insert(path.clone(), count);
     }
 
+    /// Makes room for many new paths at once, so that not each of them costs a search. Equal counts are ordered by
+    /// path, which makes the result independent of the order of the hash map.
     fn drop_lower_half(&mut self) {
         let mut all: Vec<_> = self.counts.drain().collect();
         let (_, (_, highest), _) = all
@@ -68,6 +73,7 @@ impl Busiest {
         self.counts.extend(all.drain(PATHS_MAX / 2..));
     }
 
+    /// Moves on to this hour. The counts of the hour before it are kept, and older ones are forgotten.
     fn turn_to(&mut self, hour: u64) {
         match hour.saturating_sub(self.hour) {
             0 => return,

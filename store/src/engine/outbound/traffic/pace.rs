@@ -1,4 +1,4 @@
-//! The rate at which one file may change (traps T26 and T9).
+//! Limits the rate at which one file may change.
 //!
 //! Two programs on two hosts that rewrite a file whenever it arrives would do so for ever, as fast as the log permits.
 //! So each path has a budget for new files and for versions that follow one of another node. The first versions in a
@@ -17,10 +17,11 @@ const PATHS_MAX: usize = 4_096;
 /// The budget of files in general. Users do not save by hand that often.
 pub(in crate::engine) const FILES: Rate = Rate { burst: 32, every_ms: 1_000 };
 /// The budget of the index of a git repository. `git status` rewrites it although it only reads, also on a host where
-/// it has just arrived (trap T9).
+/// it has just arrived.
 pub(in crate::engine) const GIT_INDEX: Rate = Rate { burst: 8, every_ms: 5_000 };
 
-/// The budget of a path.
+/// The budget of a path. A git index is a file `index` at any depth below a name that ends in `.git`, which covers
+/// worktrees and bare repositories.
 pub(in crate::engine) fn rate_of(path: &RelPath) -> Rate {
     let mut names = path.names().rev();
     let is_index = names.next().is_some_and(|name| name.as_bytes() == b"index");
@@ -41,7 +42,7 @@ impl Pace {
         if budget.next_ms(rate) > now_ms { Err(rate) } else { Ok(()) }
     }
 
-    /// Counts a version that went.
+    /// Charges a version that was proposed to the budget of its path.
     pub(in crate::engine) fn went(&mut self, path: &RelPath, now_ms: u64) {
         if self.budgets.len() >= PATHS_MAX && !self.budgets.contains_key(path) {
             self.forget(now_ms);
@@ -49,9 +50,12 @@ impl Pace {
         self.budgets.entry(path.clone()).or_default().spend(rate_of(path), now_ms);
     }
 
-    /// Drops the budgets of paths that spent little. If that is not enough, drops all, and they start whole.
+    /// Makes room by dropping the budgets that have at most four versions to pay off, as after a copy of many files.
+    /// The paths that are being limited keep theirs. If that is not enough, all are dropped, which only gives each path
+    /// another free burst.
     fn forget(&mut self, now_ms: u64) {
-        self.budgets.retain(|path, it| !it.is_whole_at(now_ms + 4 * rate_of(path).every_ms));
+        self.budgets
+            .retain(|path, budget| !budget.is_whole_at(now_ms + 4 * rate_of(path).every_ms));
         if self.budgets.len() >= PATHS_MAX {
             self.budgets.clear();
         }

@@ -1,4 +1,8 @@
 //! Updates the rules when the log changes an ignore file, or moves a directory that has one.
+//!
+//! Files that lose their rule by such a change may be secrets. Unless the change is a deliberate edit, they get a
+//! *pin*, which keeps them ignored on this host. That must be done before the *review*, which compares the files below
+//! the directory again and would send them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +28,9 @@ impl Engine {
         touched: &[Touched],
     ) -> Result<(), Fatal> {
         self.take_new_rules(change, touched)?;
+        // A new directory that was renamed into its place may get the ignored files of the one that it replaces.
         self.note_moved_in(change, touched);
+        // Records that the rules ignore now have to leave the tree.
         self.untracking_touched(change, touched)
     }
 
@@ -34,6 +40,7 @@ impl Engine {
         let known = &self.sightings.ignoring.files;
         let former: BTreeMap<_, _> =
             files.filter_map(|touch| Some((touch.id, known.get(&touch.id)?.clone()))).collect();
+        // The former rules decide what is pinned, so their paths must be up to date before the files are replaced.
         if !former.is_empty() {
             self.refresh_rules()?;
         }
@@ -52,12 +59,17 @@ impl Engine {
         self.refresh_rules()?;
         let mut edited = BTreeSet::new();
         for touch in touched.iter().filter(|touch| former.contains_key(&touch.id)) {
-            edited.extend(self.is_edit_of_rules(change, touch)?.then_some(touch.id));
+            // Only an edit releases files. A deletion or a restore of the ignore file does not.
+            if self.is_edit_of_rules(change, touch)? {
+                edited.insert(touch.id);
+            }
         }
         if former.values().any(|old| old.rules.text().is_none()) {
+            // Rules whose bytes had not arrived were replaced. Everything below them was passed over meanwhile.
             self.unknown_rules_end();
         }
         self.rule_files_changed(former, &before.here, &edited)?;
+        // A new line may make pins needless. And the search after a loss of the pins waits until all rules are known.
         self.check_pins_soon();
         self.search_after_pin_loss()?;
         for (dir, rule_change) in review {
@@ -67,6 +79,7 @@ impl Engine {
         Ok(())
     }
 
+    /// Takes in the new state of one ignore file. Returns the directories to review, with what may have changed there.
     fn rule_file_touched(
         &mut self,
         change: &Change,
@@ -87,13 +100,16 @@ impl Engine {
 
         let now = self.sightings.ignoring.files.get(&touch.id);
         Ok(match (&former, now) {
+            // Unknown rules ignored everything below them, so any others ignore less.
             (Some(old), Some(new)) if were_unknown && old.dir == new.dir => {
                 vec![(new.dir, RuleChange::TakesBack)]
             }
+            // Only its attributes have changed.
             (Some(old), Some(new)) if (old.dir, old.content) == (new.dir, new.content) => vec![],
             (Some(old), Some(new)) if old.dir == new.dir => {
                 vec![(new.dir, RuleChange::between(&old.rules, &new.rules))]
             }
+            // It was created, deleted, or moved to another directory.
             (old, new) => {
                 let gone = old.as_ref().map(|old| (old.dir, RuleChange::TakesBack));
                 let none = Rules::parse(&[]);

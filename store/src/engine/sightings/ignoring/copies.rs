@@ -1,4 +1,7 @@
 //! Copies ignored files and small ignored directories within the folder, with their owners, rights and times.
+//!
+//! This gives a directory the ignored files of the one that it replaces, such as a site's `.env` after a deployment.
+//! Each entry is made in staging and then renamed, so no program sees a half-written file or wrong permissions.
 
 use pickbox_fs::lease::Lease;
 use pickbox_fs::{Dir, FolderError, Properties};
@@ -17,11 +20,16 @@ const STAGED_DIRECTORY: &str = "ignored";
 /// Why there is no copy.
 #[derive(Debug)]
 pub(super) enum NotCopied {
+    /// It exceeds the limits on entries, bytes or depth.
     TooLarge,
+    /// A program has a file open for writing, or changed it meanwhile, so the copy might be torn.
     InUse,
-    /// The daemon cannot give a copy the same owner, group and mode.
+    /// The daemon cannot give a copy the same owner, group and mode. Other users would have access to it, or the
+    /// program that needs it would not.
     OtherOwner,
+    /// A call on the folder or on staging failed.
     Failed(FolderError),
+    /// The bytes of a copy could not be written.
     Unwritten(std::io::Error),
 }
 
@@ -48,9 +56,17 @@ impl std::fmt::Display for NotCopied {
 /// Who may read a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Readers {
+    /// Those who may read the original.
     Same,
-    /// Only its owner, because a closed directory protected the original.
+    /// Only its owner, because a private directory protected the original.
     Owner,
+}
+
+/// What a copy may still take.
+#[derive(Debug)]
+struct CopyBudget {
+    entries: usize,
+    bytes: u64,
 }
 
 /// An entry that is to be copied, with all that is in it.
@@ -62,42 +78,50 @@ struct Original {
     readers: Readers,
 }
 
-/// Copies entries of one directory to the same names in another. Nothing is overwritten, and nothing is copied unless
-/// all of them are small and closed.
+/// Copies entries of one directory to the same names in another. Nothing is overwritten. All are checked first, and
+/// nothing is copied unless all are small and without a writer: a database must not come without its side files.
 pub(super) fn copy(
     names: Vec<Name>,
-    (from, to): (&Dir, &Dir),
+    from: &Dir,
+    to: &Dir,
     staging: &Dir,
     readers: Readers,
 ) -> Result<(), NotCopied> {
-    let mut originals = survey(from, names, &mut (ENTRIES_MAX, BYTES_MAX), DEPTH_MAX)?;
+    let mut room = CopyBudget { entries: ENTRIES_MAX, bytes: BYTES_MAX };
+    let mut originals = survey(from, names, &mut room, DEPTH_MAX)?;
+    // Closing the topmost entries protects all that is below them.
     for original in &mut originals {
         original.readers = readers;
     }
     originals.iter().try_for_each(|original| copy_entry(original, from, to, staging))
 }
 
-/// Lists what is to be copied. `room` is the number of entries and bytes that are left.
+/// Lists what is to be copied, and takes it from `room`.
 fn survey(
     dir: &Dir,
     names: Vec<Name>,
-    room: &mut (usize, u64),
+    room: &mut CopyBudget,
     depth: usize,
 ) -> Result<Vec<Original>, NotCopied> {
     let mut originals = Vec::new();
     for name in names {
         let stat = dir.stat(&name)?;
         let mut entries = Vec::new();
-        let left = room.0.checked_sub(1).zip(room.1.checked_sub(stat.size));
-        *room = left.filter(|_| depth > 0).ok_or(NotCopied::TooLarge)?;
+        if depth == 0 || room.entries == 0 || stat.size > room.bytes {
+            return Err(NotCopied::TooLarge);
+        }
+        room.entries -= 1;
+        room.bytes -= stat.size;
         match stat.kind {
+            // Sockets, pipes and devices have no content to copy.
             Kind::Special => continue,
             Kind::File if dir.open_read(&name)?.lease() == Lease::Busy => {
                 return Err(NotCopied::InUse);
             }
             Kind::Directory => {
                 let below = dir.open_dir(&name)?;
-                let names = below.list()?.take(room.0 + 1).map(|entry| Ok(entry?.name));
+                // One name more than fits is enough to refuse a huge directory.
+                let names = below.list()?.take(room.entries + 1).map(|entry| Ok(entry?.name));
                 let names = names.collect::<Result<_, FolderError>>()?;
                 entries = survey(&below, names, room, depth - 1)?;
             }
@@ -116,6 +140,7 @@ fn copy_entry(original: &Original, from: &Dir, to: &Dir, staging: &Dir) -> Resul
         Ok(made)
     });
     if placed.is_err() {
+        // The next copy needs the same name in staging.
         let _ = if is_directory { staging.rmdir(&staged) } else { staging.unlink(&staged) };
     }
     let Some(made) = placed? else { return Ok(()) };
@@ -125,24 +150,30 @@ fn copy_entry(original: &Original, from: &Dir, to: &Dir, staging: &Dir) -> Resul
 
 /// Makes the copy of one entry in staging. Returns it if it is a directory, which is still empty.
 fn stage(
-    Original { name, stat, readers, .. }: &Original,
+    original: &Original,
     from: &Dir,
     staging: &Dir,
     staged: &Name,
 ) -> Result<Option<Dir>, NotCopied> {
+    let Original { name, stat, readers, .. } = original;
     let mut made = None;
     match stat.kind {
         Kind::Directory => made = Some(staging.mkdir(staged, 0o700)?),
         Kind::Symlink => staging.symlink(staged, &from.read_link(name)?.1)?,
         Kind::File | Kind::Special => {
             let (now, bytes) = from.read_small(name, stat.size)?;
-            let bytes = bytes.filter(|_| now.same_content_hint(stat)).ok_or(NotCopied::InUse)?;
+            // It has grown or was written since the survey.
+            let Some(bytes) = bytes else { return Err(NotCopied::InUse) };
+            if !now.same_content_hint(stat) {
+                return Err(NotCopied::InUse);
+            }
             staging.create_anew(staged)?.write_all_at(&bytes, 0).map_err(NotCopied::Unwritten)?;
         }
     }
     let properties = Properties { mode: stat.masked_mode(), mtime: stat.mtime, ..Properties::OURS };
     staging.set_properties_ours(staged, properties.clone())?;
     staging.inherit(staged, &properties, from, name, stat, Xattrs::NONE)?;
+    // A daemon that is not root may have been unable to pass on the owner or the group.
     let rights = |stat: &Stat| (stat.ids(), stat.masked_mode());
     if rights(&staging.stat(staged)?) != rights(stat) {
         return Err(NotCopied::OtherOwner);
@@ -157,6 +188,7 @@ fn stage(
 pub(super) fn close(dir: &Dir, name: &Name) -> Result<(), FolderError> {
     let stat = dir.stat(name)?;
     let closed = Properties { mode: stat.mode & 0o700, mtime: stat.mtime, ..Properties::OURS };
+    // A symlink has no permissions of its own.
     if stat.kind == Kind::Symlink {
         Ok(())
     } else {

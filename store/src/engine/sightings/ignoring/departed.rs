@@ -1,4 +1,8 @@
 //! The former paths of directories, by which their files are judged when they are found at another one.
+//!
+//! A rule such as `/site/.env` stops matching after `mv site www`, but the file must stay on this host. So a moved
+//! directory is *searched* for the entries that the rules ignored at its former path. This file remembers those paths.
+//! Too few of them would let a secret out, and too many would keep back files that no rule ever matched.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -23,7 +27,8 @@ pub(super) const FORMER_PATHS_MAX: usize = 8;
 pub(super) struct FormerPath {
     pub(super) path: RelPath,
     pub(super) rules: Arc<Ignored>,
-    /// If another directory has taken this path, or one above it: the number of the first move that concerns only that one.
+    /// If another directory, its *successor*, has taken this path or one above it: the number of the next move at that
+    /// moment. That move and later ones are part of the successor's past, and not of this directory's.
     pub(super) succeeded_at: Option<u64>,
 }
 
@@ -33,7 +38,8 @@ impl FormerPath {
     }
 }
 
-/// A former path, with the texts of the ignore files of that time by their directories.
+/// A former path, with the texts of the ignore files of that time by their directories. It is stored for searches that
+/// are not complete. `succeeded_at` is left out, because the numbers of moves last for one run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct StoredPath {
     path: RelPath,
@@ -42,6 +48,7 @@ struct StoredPath {
 
 impl From<FormerPath> for StoredPath {
     fn from(FormerPath { path, rules, .. }: FormerPath) -> Self {
+        // Only ignore files above or inside the directory can match its entries.
         let related = rules.files().filter(|(at, _)| at.is_within(&path) || path.is_within(at));
         let texts =
             related.filter_map(|(at, rules)| Some((at.clone(), rules.text()?.to_vec()))).collect();
@@ -71,13 +78,15 @@ pub(super) struct Departures {
 }
 
 impl Departures {
-    /// Forgets the former rules, because they were changed deliberately.
+    /// Forgets the former rules, because they were changed deliberately. They would keep back files that the edit
+    /// releases.
     pub(super) fn clear(&mut self) {
         self.departed.clear();
         self.recent.clear();
     }
 
-    /// Notes the path that a directory leaves, unless it has not been searched since it left an earlier one.
+    /// Notes the path that a directory leaves. If it has not been searched since it left an earlier one, that one
+    /// stays: its files were ignored there, and nothing protects them yet.
     pub(super) fn depart(&mut self, key: DirectoryKey, former: FormerPath) {
         if self.departed.len() >= DEPARTED_MAX {
             self.departed.pop_first();
@@ -97,6 +106,7 @@ impl Departures {
         }
     }
 
+    /// Forgets the former path of a directory, because its search begins or it is back there.
     pub(super) fn found(&mut self, key: DirectoryKey) {
         self.departed.remove(&key);
     }
@@ -106,6 +116,7 @@ impl Departures {
         self.recent.retain(|(.., at_ms)| now_ms < at_ms + RECENT_MS);
     }
 
+    /// Remembers a move for a while, for the subdirectories that left the moved directory before its search.
     pub(super) fn moved(&mut self, key: DirectoryKey, from: FormerPath, to: RelPath, now_ms: u64) {
         if self.recent.len() >= RECENT_MAX {
             self.recent.pop_front();
@@ -120,17 +131,26 @@ impl Departures {
     }
 
     /// The last path of a directory, and those that it had before the directories above it moved.
+    ///
+    /// After `mv a b; mv b/sub c`, the search of `b` may come too late to find `sub`. So `c` has to be judged by the
+    /// path `a/sub` as well as by `b/sub`.
     pub(super) fn paths_before(&self, key: DirectoryKey, last: FormerPath) -> Vec<FormerPath> {
         let mut paths = vec![last];
+        // The moves are undone one by one, the newest first.
         for ((moved, from, to, _), number) in self.recent.iter().rev().zip((0..self.moves).rev()) {
-            // Another directory that took its path has brought its own past along.
+            // Another directory that took its path has brought its own past along. Those rules never applied to this one.
             let is_of_successor = |at: &FormerPath| {
-                *moved != key && at.path == *to || at.succeeded_at.is_some_and(|it| it <= number)
+                let took_its_path = *moved != key && at.path == *to;
+                let came_after_successor = at.succeeded_at.is_some_and(|first| first <= number);
+                took_its_path || came_after_successor
             };
             let mut carried = paths.iter().rev().filter(|at| !is_of_successor(at));
             let earlier = carried.find_map(|at| at.path.rebased(to, &from.path));
-            let earlier = earlier.filter(|_| paths.len() < FORMER_PATHS_MAX);
-            paths.extend(earlier.map(|path| FormerPath { path, ..from.clone() }));
+            if let Some(path) = earlier
+                && paths.len() < FORMER_PATHS_MAX
+            {
+                paths.push(FormerPath { path, ..from.clone() });
+            }
         }
         paths
     }

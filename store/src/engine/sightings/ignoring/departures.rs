@@ -1,7 +1,12 @@
-//! Pins the ignored files of a directory that gets another path, or that loses its ignore file.
+//! Keeps files ignored when their directory gets another path, or loses its ignore file.
 //!
-//! Ignored files have no rows, so the directory is searched. That happens when its row changes: before the watcher's
-//! sightings below the new path are taken in, and whoever moved it.
+//! A line such as `/site/.env` stops matching after `mv site www`, and the secret would be sent to all hosts. So such a
+//! file gets a *pin*, which ignores one name in one directory on this host. Ignored files have no rows, so the
+//! directory is searched. That happens when its row changes: before the watcher's sightings below the new path are
+//! taken in, and whoever moved it.
+//!
+//! A part that cannot be listed is a *gap*, and is searched again later. The search also notes the former path as the
+//! *home* of the ignored entries: a directory that takes that path may get them.
 
 use std::sync::Arc;
 
@@ -23,7 +28,8 @@ use crate::engine::sightings::ignoring::pins::{DirectoryKey, Home, Pin};
 use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
 
-/// Who gave a directory its new path.
+/// Who gave a directory its new path. With `follow=all`, ignored entries are copied to their home after a move by a
+/// user of this host, who may go back to the old directory. After a move by the log they are moved there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) enum MovedBy {
     /// A user of this host.
@@ -37,17 +43,24 @@ pub(in crate::engine) enum MovedBy {
 pub(super) enum Pinning {
     /// All but those with `unignore=always`: nobody decided to replicate them.
     All,
-    /// Those with `unignore=never`.
+    /// Only those with `unignore=never`: the line was removed by an edit, which releases the others.
     ByRule,
-    /// As [`Self::All`], except at paths that the log has: the line is outdated for those.
+    /// As [`Self::All`], except at paths that the log has. The line is from an outdated ignore file on this disk, and
+    /// the cluster has begun to replicate those paths since.
     Unlogged,
-    /// Those that may have had a pin which is [lost](super::lost_pins). It is never stored.
+    /// Those that may have had a pin which is [lost](super::lost_pins). This search covers the whole folder, has no
+    /// former rules, and follows no move. It is never stored with the other gaps.
     Unvouched,
 }
 
 impl Pinning {
+    /// Whether a file with this value of the rule `unignore` stays ignored.
     fn covers(self, unignore: Unignoring) -> bool {
-        unignore == Unignoring::Never || self != Self::ByRule && unignore == Unignoring::Edit
+        match unignore {
+            Unignoring::Never => true,
+            Unignoring::Edit => self != Self::ByRule,
+            Unignoring::Always => false,
+        }
     }
 }
 
@@ -73,8 +86,9 @@ pub(super) struct Searched {
 /// The search of a directory that moved.
 #[derive(Debug)]
 pub(super) struct Search {
+    /// What the search is about, and the gaps that it has met.
     rest: Unsearched,
-    /// `None` while the directory is in quarantine.
+    /// The new path of the directory; `None` while it is in quarantine.
     to: Option<RelPath>,
     stack: Vec<Subdirectory>,
     /// The ignored entries, by their paths below the directory.
@@ -108,7 +122,9 @@ impl Search {
 }
 
 impl Engine {
-    /// Called before a row is written. If a directory is about to get a path, [`Self::directory_has_path`] must follow.
+    /// Notes the path and rules that a directory is about to leave, while its row still has them. Call it before any
+    /// row is written. If it returns who gave a directory a new path, [`Self::directory_has_path`] must follow the
+    /// write.
     pub(in crate::engine) fn before_row_changes(
         &mut self,
         id: LocalId,
@@ -121,25 +137,32 @@ impl Engine {
         let place = |row: &Placed| Some((DirectoryKey::of_row(row)?, row.parent, row.name.clone()));
         let was = old.as_deref().and_then(place);
         let is = new.and_then(place);
-        // Without a birth time, a new directory with the same inode number would be taken for it.
+        let has_changed = was != is;
+        // Without a birth time, a new directory with the same inode number would be taken for one that has vanished. So
+        // its departure is noted only if the row keeps the directory, which is a plain move.
         let is_distinct = |key: &DirectoryKey| key.btime != Time::default();
-        if let Some((key, ..)) = was.as_ref().filter(|_| was != is)
+        if has_changed
+            && let Some((key, ..)) = &was
             && (is_distinct(key) || is.as_ref().is_some_and(|(new, ..)| new == key))
         {
             self.note_departure(id, *key, None)?;
-        } else if let Some((key, ..)) = was.as_ref().filter(|_| was == is)
+        } else if !has_changed
+            && let Some((key, ..)) = &was
             && self.tables()?.is_nameless(id)?
             && let Some(path) = self.path_of_row(id)?
         {
+            // Another directory had taken its name, and now it is back.
             self.sightings.ignoring.departures.returned(*key, &path);
         }
+        // It may lie in a gap of an earlier search, which will not find it there any more.
         if let (Some((key, ..)), Some(old)) = (&was, &old)
-            && was != is
+            && has_changed
         {
             self.carry_gaps(old, *key)?;
         }
         let deprived = self.tables()?.displaced_by(id, new)?;
-        // The ignore files of its successor will take the place of its own before it is found.
+        // This row takes the name of another directory, which will be found elsewhere. By then the ignore files at this
+        // path will be those of its successor, so its own rules are noted now.
         if let Some(other) = deprived
             && let Some(key) = self.key_of(other)?.filter(is_distinct)
         {
@@ -147,18 +170,26 @@ impl Engine {
             self.note_departure(other, key, Some(next_move))?;
         }
         let ignoring = &mut self.sightings.ignoring;
+        // The paths of the pins must be worked out anew if a directory with pins, or one above it, changes or comes
+        // back.
         ignoring.stale |= ignoring.pinned.rows.contains(&id)
             || deprived.is_some_and(|other| ignoring.pinned.rows.contains(&other))
             || is.as_ref().is_some_and(|(key, ..)| ignoring.pins.has_names_in(*key));
+        // Any directory may be the one that a home waits for.
         ignoring.has_new_directory |= is.is_some();
-        let Some(new) = new.filter(|_| is.is_some() && was != is) else { return Ok(None) };
+        let Some(new) = new else { return Ok(None) };
+        if is.is_none() || !has_changed {
+            return Ok(None);
+        }
         let agreed_place = |row: &Placed| row.base.as_ref().map(|base| base.view.place.clone());
+        // Only the engine moves into quarantine. And only a move for the log changes the base along with the name.
         let follows_log = new.parent == LocalId::QUARANTINE
             || old.is_some_and(|old| agreed_place(&old) != agreed_place(new));
         Ok(Some(if follows_log { MovedBy::Log } else { MovedBy::User }))
     }
 
-    /// Notes the path that a directory leaves. If a directory above it has lost its name, the rules of that time count.
+    /// Notes the path that a directory leaves, with the rules in force. If a directory above it has lost its name, the
+    /// rules of that time count: the current ones at that path belong to the successor.
     fn note_departure(
         &mut self,
         id: LocalId,
@@ -193,7 +224,9 @@ impl Engine {
         self.pin_below(id, by, Pinning::All)
     }
 
+    /// Searches a directory by the former path that was noted for it, if there is one.
     fn pin_below(&mut self, id: LocalId, by: MovedBy, pinning: Pinning) -> Result<(), Fatal> {
+        // After the folder was copied to another disk, a directory has a new inode, and its pins are under the old one.
         self.inherit_pins(id)?;
         let Some(key) = self.key_of(id)? else { return Ok(()) };
         let departures = &self.sightings.ignoring.departures;
@@ -210,17 +243,23 @@ impl Engine {
         let has_scanned = self.has_scanned();
         let is_as_before =
             to.as_ref() == Some(&former.path) && former.rules == self.sightings.ignoring.here;
-        // Moving an ignored directory releases what it holds.
+        // With the same path and rules, no file has lost its line. And a directory that was ignored as a whole is new
+        // to the cluster when it is moved out of its rule, with all that it holds.
         if is_as_before || former.rules.by(&former.path, true).is_some() {
             return Ok(());
         }
         let departures = &mut self.sightings.ignoring.departures;
+        // The first scan may take any time to find the subdirectories that have moved.
         if has_scanned {
             departures.expire(now_ms);
         }
         let mut from = departures.paths_before(key, former.clone());
         from.retain(|former| former.rules.by(&former.path, true).is_none());
-        if let Some(to) = to.as_ref().filter(|_| pinning == Pinning::All) {
+        // Subdirectories that have left already will be searched by these rules, and then all their ignored files are
+        // pinned. That would be wrong for the narrower kinds of pinning.
+        if pinning == Pinning::All
+            && let Some(to) = &to
+        {
             departures.moved(key, former.clone(), to.clone(), now_ms);
         }
         let whole = Unsearched {
@@ -267,9 +306,12 @@ impl Engine {
                 self.search_subdirectory(&mut search, next)?;
             }
         }
+        // The caller compares the gaps with the former ones, to see if they must be stored.
         search.rest.gaps.sort_unstable();
+        // Only a move makes a home. A directory that has just lost its ignore file is still at its path.
         let has_moved = by == MovedBy::Log || search.to.as_ref() != Some(&former.path);
         if has_moved && search.rest.pinning != Pinning::Unvouched {
+            // Entries with the rule `ignored=disposable` follow into no new directory.
             let is_kept = |(below, kind): &(RelPath, Kind)| {
                 let path = joined(&former.path, below);
                 let policy = self.index.rules().policy(path.as_bytes(), *kind == Kind::Directory);
@@ -307,6 +349,7 @@ impl Engine {
         let row = searched.row.map_or(Ok(None), |id| self.row(id))?;
         let has_moved =
             row.is_some_and(|row| (Some(row.parent), &row.name) != (at.parent_row, &at.name));
+        // The search after a loss of the pins enters all the same, since it depends on no former path.
         if has_moved && search.rest.pinning != Pinning::Unvouched {
             // It came here from another path, and is searched when the watcher reports that.
             return Ok(());
@@ -325,6 +368,8 @@ impl Engine {
             if self.pin_entry(search, at, &name, kind)? {
                 search.found.push((below, kind));
             } else if kind == Kind::Directory && below.checked().is_ok() {
+                // An ignored directory is pinned as a whole, so only the others are entered. Nothing beyond the longest
+                // path is replicated.
                 search.stack.push(Subdirectory {
                     parent: dir.clone(),
                     parent_row: at.row,
@@ -353,21 +398,26 @@ impl Engine {
         if search.rest.pinning == Pinning::Unvouched {
             return path.map_or(Ok(false), |path| self.pin_unvouched(at, name, path, kind));
         }
-        // A file with a row may have been created since an earlier move.
         let own_row = at.row.map_or(Ok(None), |row| self.row_at(row, name))?.map(|(_, row)| row);
+        // Whether an ignore file that cannot be decoded would withhold it. That is so only for files that the log never had.
         let is_new = own_row.as_ref().map_or(!is_directory && !is_ignore_file(name), is_new_file);
-        let paths = match own_row {
+        // By how many of the directory's former paths the entry is judged, the last one first.
+        let path_count = match own_row {
             // It has not left the tree yet. With a pin it would stay there as a record that this host never changes.
             Some(row) if self.untracks() && self.is_logged(&row)? => 0,
+            // A file with a row may have been created since an earlier move.
             Some(_) => 1,
             None => FORMER_PATHS_MAX,
         };
-        let mut paths = search.rest.from.iter().take(paths);
-        let ignored = paths.find_map(|former| {
-            let origin = Some(joined(&former.path, &below)).filter(|it| it.checked().is_ok())?;
+        // The rule that ignored the entry, and the path at which it did.
+        let ignored = search.rest.from.iter().take(path_count).find_map(|former| {
+            let origin =
+                Some(joined(&former.path, &below)).filter(|origin| origin.checked().is_ok())?;
+            // An undecodable ignore file may have been meant to ignore it, so the loss of that file releases nothing.
             let undecodable = || {
-                let rule = former.rules.undecodable_above(&origin).filter(|_| is_new)?;
-                (!self.has_succeeding_rules(&rule, &origin, path.as_ref())).then_some(rule)
+                let rule = former.rules.undecodable_above(&origin)?;
+                let needs_pin = is_new && !self.has_succeeding_rules(&rule, &origin, path.as_ref());
+                needs_pin.then_some(rule)
             };
             Some((former.rules.certainly_by(&origin, is_directory).or_else(undecodable)?, origin))
         });
@@ -401,10 +451,12 @@ impl Engine {
         let (here, Some(path)) = (&self.sightings.ignoring.here, path) else { return false };
         let has_file = |directory: RelPath| here.files().any(|(other, _)| *other == directory);
         here.undecodable_above(path).is_some()
-            || path == origin && rule.file.split().is_some_and(|(directory, _)| has_file(directory))
+            || (path == origin
+                && rule.file.split().is_some_and(|(directory, _)| has_file(directory)))
     }
 
-    /// As [`Self::pin_entry`], for the search after a loss of the pins.
+    /// Judges an entry in the search after a loss of the pins, and pins it if it may have had one. Returns whether it
+    /// stays on this host, so that the search need not enter it.
     fn pin_unvouched(
         &mut self,
         at: &Searched,
@@ -422,7 +474,7 @@ impl Engine {
         Ok(suspicion != Suspicion::None)
     }
 
-    /// Pins the files of a directory that has lost its `rules`.
+    /// Pins the files of a directory that has lost its `rules`. That is treated as a move to the same path.
     pub(super) fn rules_lost_in(
         &mut self,
         id: LocalId,
@@ -436,7 +488,8 @@ impl Engine {
         self.pin_below(id, MovedBy::User, pinning)
     }
 
-    /// Called at a start, before the last intent of the journal replaces the row.
+    /// Notes the former path of a directory that the last run moved just before it was killed, so that it is searched
+    /// after all. Call it at a start, before the last intent of the journal replaces the row.
     pub(in crate::engine) fn note_interrupted_move(
         &mut self,
         id: LocalId,
@@ -455,9 +508,10 @@ impl Engine {
         let Some((key, path)) = self.sightings.ignoring.departures.interrupted.take() else {
             return Ok(());
         };
-        let Some(id) = self.row_of_directory(key)?.filter(|_| self.protects_ignored()) else {
+        let Some(id) = self.row_of_directory(key)? else { return Ok(()) };
+        if !self.protects_ignored() {
             return Ok(());
-        };
+        }
         self.refresh_rules()?;
         let rules = self.sightings.ignoring.here.clone();
         self.sightings.ignoring.departures.depart(key, FormerPath::new(path, rules));

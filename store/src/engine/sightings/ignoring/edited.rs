@@ -1,7 +1,8 @@
 //! Rules that were edited here and are not in the log yet.
 //!
-//! Their files are proposed before all others. Files that they would ignore are not proposed until the log has decided
-//! about them.
+//! Only the rules of the log are in force. But a user may save a rule together with the secret that it is for, and a
+//! secret that was sent cannot be recalled. So edited ignore files are proposed before all others, and files that they
+//! would ignore are not proposed until the log has decided about them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,19 +20,24 @@ use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
 
 impl Engine {
-    /// Notes whether a row is an ignore file with edits that the log does not have.
+    /// Notes whether a row is an ignore file with edits that the log does not have. `is_ahead` says that the row has,
+    /// or may have, a change to propose.
     pub(in crate::engine) fn rules_edited(&mut self, id: LocalId, row: &Placed, is_ahead: bool) {
         if !is_ignore_file(&row.name) {
             // It may have been one before a rename.
             self.sightings.ignoring.edited.remove(&id);
             return;
         }
+        // A deleted ignore file is back and equals the log's, so the deletion is forgotten. If it came back with other
+        // contents, the note stays: that version must not count as an edit, which would release files.
         if row.seen.is_some() && !is_ahead && !self.pending.is_missing(id) {
             self.sightings.ignoring.deleted.remove(&id);
         }
+        // An ignore file over the limit is never proposed, so nothing may wait for it.
         let is_small = row.seen.as_ref().is_some_and(|seen| seen.stat.size <= IGNORE_BYTES_MAX);
         if is_ahead && is_small {
             let rules = row.content().and_then(|content| self.read_rules(id, row, content));
+            // Rules that cannot be read may cover anything, so everything below them waits.
             let rules = rules.unwrap_or_else(Rules::unknown);
             self.sightings.ignoring.edited.insert(id, Arc::new(rules));
         } else {
@@ -53,7 +59,8 @@ impl Engine {
         self.sightings.ignoring.edited.get(&id).cloned()
     }
 
-    /// The edited ignore files.
+    /// The rows of the edited ignore files. Those that are neither on their way to the log, held nor being read are
+    /// dropped first, since files would wait for them for ever.
     pub(in crate::engine) fn edited_rules(&mut self) -> Vec<LocalId> {
         let edited = &mut self.sightings.ignoring.edited;
         let pending = &self.pending;
@@ -72,14 +79,18 @@ impl Engine {
                 files.insert(path, rules);
             }
         }
+        // An outdated ignore file that could not be read may be all that protects a file, so its whole directory waits.
         for id in &self.sightings.ignoring.unread {
-            files.extend(self.path_of_row(*id)?.map(|path| (path, Arc::new(Rules::unknown()))));
+            if let Some(path) = self.path_of_row(*id)? {
+                files.insert(path, Arc::new(Rules::unknown()));
+            }
         }
         Ok(Ignored::new(files))
     }
 
-    /// Whether a directory has an ignore file that the watcher has not reported yet; if so, it is asked to. Events for
-    /// single entries can overtake the listing of a new directory.
+    /// Whether a new directory has an ignore file that the watcher has not reported yet; if so, it is asked to. Events
+    /// for single entries can overtake the listing of the directory, and those entries would be sent before their
+    /// rules.
     pub(in crate::engine) fn has_unreported_rules(&mut self, id: LocalId) -> Result<bool, Fatal> {
         let name = Name::made(IGNORE_FILE.to_owned());
         if self.row_at(id, &name)?.is_some() {
@@ -90,8 +101,12 @@ impl Engine {
             Found::Unknown(FolderError::Blocked { .. }) => false,
             found => found.may_be(|stat| stat.kind == Kind::File),
         };
-        let Some(path) = self.path_of_row(id)?.filter(|_| is_there) else { return Ok(false) };
+        let Some(path) = self.path_of_row(id)? else { return Ok(false) };
+        if !is_there {
+            return Ok(false);
+        }
         let path = path.join(&name);
+        // At a path that is too long or ignored, the file never gets a row, and the wait would not end.
         if path.checked().is_err() || self.ignored_here(&path, false)?.is_some() {
             return Ok(false);
         }
@@ -106,11 +121,13 @@ impl Engine {
         row: &Placed,
         to_come: &Ignored,
     ) -> Result<bool, Fatal> {
+        // An ignore file never waits, or it could wait for itself.
         if to_come.is_empty() || is_ignore_file(&row.name) {
             return Ok(false);
         }
         let Some(path) = self.path_of_row(id)? else { return Ok(false) };
+        // An ignore file that cannot be decoded will withhold all new files below it.
         Ok(to_come.by(&path, is_directory(row)).is_some()
-            || is_new_file(row) && to_come.undecodable_above(&path).is_some())
+            || (is_new_file(row) && to_come.undecodable_above(&path).is_some()))
     }
 }

@@ -1,4 +1,7 @@
 //! The rows that ignore rules exempt from the check for forgotten work.
+//!
+//! After each pass, the tests and the simulator check that a row which differs from the log has pending work. An
+//! ignored row rightly has none, since it is neither proposed nor placed. This file exists only in those builds.
 
 use pickbox_types::name::RelPath;
 use pickbox_types::record::Body;
@@ -18,7 +21,8 @@ pub(in crate::engine) enum Exemption {
 }
 
 impl Engine {
-    /// Does not renew stale rules, because a check must not change what the engine does next.
+    /// Why ignore rules exempt a row, if they do. It does not renew stale rules, because a check must not change what
+    /// the engine does next.
     pub(in crate::engine) fn exemption_of(
         &self,
         id: LocalId,
@@ -29,12 +33,16 @@ impl Engine {
         if ignoring.is_empty() {
             return Ok(None);
         }
+        // The rules by path are outdated, so they cannot tell.
         if ignoring.stale {
             return Ok(Some(Exemption::RulesPending));
         }
+        // `kept` has the directories that the log has deleted and that stay for their ignored files. Rules that are
+        // being fetched make everything look ignored, so with those it is not certain.
         if ignoring.kept.contains(&id) && !ignoring.has_unknown() {
             return Ok(Some(Exemption::Ignored(here)));
         }
+        // A rule may match the path on this disk or the path in the log. The two differ while a rename is under way.
         let mut sides = vec![(&*ignoring.pinned.here, here, is_directory(row))];
         if let Some(base) = &row.base
             && let Some((path, record)) =
@@ -46,6 +54,7 @@ impl Engine {
         for (rules, path, is_directory) in sides {
             match rules.by(&path, is_directory) {
                 Some(rule) if rule.is_known() => return Ok(Some(Exemption::Ignored(path))),
+                // It only stands for an ignore file whose bytes are not here yet.
                 Some(_) => return Ok(Some(Exemption::RulesPending)),
                 None => {}
             }

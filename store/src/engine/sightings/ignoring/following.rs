@@ -1,7 +1,13 @@
 //! Copies ignored regular files into a directory that was renamed into the place of theirs.
 //!
-//! Everything else stays with its directory, as on any disk, unless it has the rule `follow=all` (`homecoming`). Each
-//! entry leaves a [`Trail`], which `status` shows.
+//! After `mv site old; mv new site`, the new site needs this host's settings, such as `.env`, which have moved to
+//! `old`. They are copied and not moved, because the old directory may stay in use or come back in a rollback.
+//! Everything else stays with its directory, as on any disk, unless it has the rule `follow=all` (`homecoming`): most
+//! ignored directories are caches of the old release.
+//!
+//! A *home* is the former path of a moved directory, with its ignored entries. The *source* is that directory, and the
+//! *target* is the one that has the path now. Each entry leaves a [`Trail`], which `status` shows. The trail `Copied`
+//! also allows the original to be deleted with its directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,6 +35,31 @@ use crate::placed::LocalId;
 /// Entries that `status` names, of those that were copied and of those that were left.
 const NAMED_MAX: usize = 10;
 
+/// Why an ignored entry does not follow into the new directory.
+#[derive(Clone, Copy, Debug)]
+enum StaysBehind {
+    /// The admin has turned copies off with `follow=none`.
+    ByRule,
+    /// It is a directory or symlink. Most ignored directories are caches of the old release.
+    NoRegularFile,
+    /// The new directory was made by `mkdir`, so it is a fresh start and no deployment.
+    NotRenamed,
+    /// It is a side file of SQLite, or a database that lacks commits without its side files.
+    OpenDatabase,
+}
+
+impl StaysBehind {
+    /// The words for `status`.
+    fn text(self) -> &'static str {
+        match self {
+            Self::ByRule => "it has the rule follow=none",
+            Self::NoRegularFile => "it is not a regular file",
+            Self::NotRenamed => "that directory was made anew",
+            Self::OpenDatabase => "SQLite is using it",
+        }
+    }
+}
+
 /// An ignored entry of a directory that was replaced.
 #[derive(Debug)]
 struct Stray {
@@ -40,7 +71,9 @@ struct Stray {
 }
 
 impl Engine {
-    /// Notes that a user renamed the directory at a name into its place.
+    /// Notes that a user renamed the directory at a name into its place. That is needed only if the log does not have
+    /// the directory yet: it will see a creation, and the other hosts could not tell that from `mkdir`. Before the
+    /// level at which ignored files are untracked, the log has no note for it.
     pub(in crate::engine) fn note_moved_here(
         &mut self,
         parent: LocalId,
@@ -55,12 +88,13 @@ impl Engine {
         Ok(())
     }
 
-    /// The note for the creation of a row, if it is such a directory.
+    /// The note to send with the creation of a row, if it is a directory that was renamed into its place.
     pub(in crate::engine) fn moved_in_note(&self, id: LocalId) -> Option<Note> {
         self.sightings.ignoring.arrivals.has_row(id).then_some(Note::MovedIn)
     }
 
-    /// Remembers the directories that a change creates with that note.
+    /// Remembers the directories that a change creates with `Note::MovedIn`, which precedes the operation that it is
+    /// for.
     pub(super) fn note_moved_in(&mut self, change: &Change, touched: &[Touched]) {
         for touch in touched {
             let before = touch.op.checked_sub(1).and_then(|at| change.ops.get(at));
@@ -75,13 +109,16 @@ impl Engine {
         }
     }
 
+    /// Whether the log's directory got its name by a rename: a later entry than its first gave it the name, or it was
+    /// created with the note.
     fn came_by_rename(&self, directory: LocalId) -> Result<bool, Fatal> {
         let Some(file) = self.file_of(directory)? else { return Ok(false) };
         let is_renamed = self.index.record(file)?.is_some_and(|record| record.named != file.index);
         Ok(is_renamed || self.sightings.ignoring.arrivals.has_file(file))
     }
 
-    /// Deals with the entries of a home, and returns those with `follow=all`.
+    /// Copies the entries of a home that follow by default, and notes why others stay. Returns those with `follow=all`,
+    /// which the caller moves or copies.
     pub(super) fn follow_by_default(
         &mut self,
         home: &Home,
@@ -89,12 +126,14 @@ impl Engine {
         target: LocalId,
     ) -> Result<Vec<RelPath>, Fatal> {
         if !self.untracks() {
+            // At earlier levels there is no rule `follow`, and all entries follow.
             return Ok(home.entries.clone());
         }
         let is_renamed = self.came_by_rename(target)?;
         let mut all = Vec::new();
         let mut done = BTreeSet::new();
         for entry in &home.entries {
+            // An entry that cannot be looked at now stays in the home, and is tried again. One that is gone is done.
             let Ok(stray) = or_waits(self.find_stray(home, source, entry))? else { continue };
             let Some(stray) = stray else {
                 done.insert(entry);
@@ -110,31 +149,34 @@ impl Engine {
                     all.push(entry.clone());
                     continue;
                 }
-                Following::None => "it has the rule follow=none",
-                Following::Files if stray.stat.kind != Kind::File => "it is not a regular file",
-                Following::Files if !is_renamed => "that directory was made anew",
-                Following::Files if self.belongs_to_open_database(&stray) => "SQLite is using it",
+                Following::None => StaysBehind::ByRule,
+                Following::Files if stray.stat.kind != Kind::File => StaysBehind::NoRegularFile,
+                Following::Files if !is_renamed => StaysBehind::NotRenamed,
+                Following::Files if self.belongs_to_open_database(&stray) => {
+                    StaysBehind::OpenDatabase
+                }
                 Following::Files => {
-                    let followed = or_waits(self.follow(&stray, (source, target), entry))?;
-                    done.extend(followed.is_ok().then_some(entry));
+                    if or_waits(self.follow(&stray, source, target, entry))?.is_ok() {
+                        done.insert(entry);
+                    }
                     continue;
                 }
             };
-            self.sightings
-                .ignoring
-                .trails
-                .insert(stray.key, Trail::Left(stray.path, why.to_owned()));
+            // It stays in the home, so it can still follow if the rule changes or SQLite closes it in time.
+            let trail = Trail::Left(stray.path, why.text().to_owned());
+            self.sightings.ignoring.trails.insert(stray.key, trail);
         }
         self.save_trails();
-        self.sightings.ignoring.pins.retain_homes(|it| {
-            if (it.directory, &it.path) == (home.directory, &home.path) {
-                it.entries.retain(|entry| !done.contains(entry));
+        self.sightings.ignoring.pins.retain_homes(|stored| {
+            if (stored.directory, &stored.path) == (home.directory, &home.path) {
+                stored.entries.retain(|entry| !done.contains(entry));
             }
             true
         });
         Ok(all)
     }
 
+    /// Finds an entry of a home in the source; `None` if it is gone.
     fn find_stray(
         &mut self,
         home: &Home,
@@ -159,10 +201,8 @@ impl Engine {
 
     /// Whether an entry is a side file, or a database that lacks commits without its side files. Beside another
     /// database, a side file would corrupt that.
-    fn belongs_to_open_database(
-        &mut self,
-        Stray { key: (_, name), directory, .. }: &Stray,
-    ) -> bool {
+    fn belongs_to_open_database(&mut self, stray: &Stray) -> bool {
+        let Stray { key: (_, name), directory, .. } = stray;
         SideFile::parse_name(name).is_some()
             || Found::from(self.dir(*directory)).may_be(|dir| {
                 let has_bytes = |side: &Name| dir.look(side).may_be(|stat| stat.size > 0);
@@ -174,14 +214,18 @@ impl Engine {
     fn follow(
         &mut self,
         stray: &Stray,
-        directories: (LocalId, LocalId),
+        source_row: LocalId,
+        target_row: LocalId,
         entry: &RelPath,
     ) -> Placing<()> {
-        let Prospect::Ready(way) = self.find_entry(directories, entry)? else { return Ok(()) };
+        let Prospect::Ready(way) = self.find_entry(source_row, target_row, entry)? else {
+            return Ok(());
+        };
         let Homecoming { name, from, to, .. } = &way;
         let source = self.dir_step(*from)?;
         let target = self.dir_step(*to)?;
         let copied = Trail::Copied(stray.path.clone(), Stamp::of(&stray.stat));
+        // The new directory has its own file of that name, or is about to get one from the log. That file wins.
         if target.look(name).known().map_err(WaitReason::Blocked)?.is_some()
             || self.is_coming(*to, name)?
         {
@@ -191,31 +235,33 @@ impl Engine {
                 let copy = stray.key.clone();
                 self.sightings.ignoring.trails.roll_back(&original, copy, stray.path.clone());
             }
+            // An original that is in use again must lose its trail `Copied` for good, or it could be deleted later.
             if !self.save_trails() {
                 return Err(WaitReason::Retry.into());
             }
-            if hash_of(&source, name).is_some_and(|it| Some(it) == hash_of(&target, name)) {
+            // A file with equal bytes is as good as a copy, so this one need not keep its directory from being deleted.
+            if hash_of(&source, name).is_some_and(|hash| Some(hash) == hash_of(&target, name)) {
                 self.sightings.ignoring.trails.insert(stray.key.clone(), copied);
             }
             return Ok(self.ignored_left(*from, &BTreeSet::new())?);
         }
+        // The new directory may have no rule for the file. It must be ignored there before it exists, or it would be sent.
         self.pin_in_target(name, *from, *to)?;
-        let readers = self.readers_of_copy(&way, directories.0)?;
-        if readers == Readers::Same && self.is_deleted_in_log(directories.0)? {
-            // The original would go with its directory anyway.
+        let readers = self.readers_of_copy(&way, source_row)?;
+        if readers == Readers::Same && self.is_deleted_in_log(source_row)? {
+            // The original would go with its directory anyway, so it is moved. If its permissions have to be narrowed,
+            // it is copied all the same: a copy is closed before it appears.
             self.transfer(&way)?;
             return Ok(self.ignored_left(*from, &[name.clone()].into())?);
         }
+        let is_durable = || {
+            target.open_read(name).is_ok_and(|file| file.sync_data().is_ok())
+                && target.sync().is_ok()
+        };
         let trail =
-            match copies::copy(vec![name.clone()], (&source, &target), &self.disk.staging, readers)
-            {
-                // The original may only go once the copy is durable.
-                Ok(())
-                    if target.open_read(name).is_ok_and(|it| it.sync_data().is_ok())
-                        && target.sync().is_ok() =>
-                {
-                    copied
-                }
+            match copies::copy(vec![name.clone()], &source, &target, &self.disk.staging, readers) {
+                Ok(()) if is_durable() => copied,
+                // The copy exists, but a power outage could still take it. Without a trail, the original is never deleted.
                 Ok(()) => return Ok(()),
                 Err(why) => Trail::Left(stray.path.clone(), why.to_string()),
             };
@@ -232,7 +278,9 @@ impl Engine {
         Ok(self.index.lookup(file, name)?.is_some())
     }
 
-    /// Compares the directories above an entry, up to `source`, with those above its copy.
+    /// Who may read an entry in its new directory. A secret may have been protected only by a directory above it. So
+    /// each of those, up to `source`, is compared with its counterpart. If one of the new ones shows more, or that is
+    /// unknown, only the owner may read the entry. Earlier levels keep the permissions.
     pub(super) fn readers_of_copy(
         &self,
         way: &Homecoming,
@@ -275,6 +323,7 @@ impl Engine {
             let row = self.row_of_directory(key.0)?;
             let row = row.filter(|id| self.look(*id, &key.1).may_exist());
             let Some(directory) = row.map_or(Ok(None), |id| self.path_of_row(id))? else {
+                // Before that, the directory may just not have been found yet.
                 if self.has_scanned() {
                     self.sightings.ignoring.trails.remove(&key);
                 }
@@ -282,6 +331,7 @@ impl Engine {
             };
             let path = directory.join(&key.1);
             let exists = |path: &RelPath| self.disk.folder.look(path).surely_exists();
+            // An entry that is back at its path needs no line, nor one that was left if that path has a file by now.
             match trail {
                 Trail::Copied(to, _) | Trail::CopiedByRule(to) if to != path => {
                     let line = format!(

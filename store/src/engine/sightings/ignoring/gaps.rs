@@ -1,7 +1,9 @@
 //! The parts of a moved directory that could not be searched for ignored files.
 //!
-//! Until the search of such a *gap* succeeds, each new entry in it is judged by the former rules when the watcher
-//! reports it. So nothing is released by a failed listing, and nothing else waits for one.
+//! When a directory moves, its ignored files may lose their rule. They may be secrets, so a search gives each a *pin*,
+//! which keeps it ignored on this host. A part that cannot be listed is a *gap*. Until its search succeeds, each new
+//! entry in it is judged by the former rules when the watcher reports it. So nothing is released by a failed listing,
+//! and nothing else waits for one.
 
 use pickbox_types::name::{DEPTH_MAX, Name, RelPath};
 use pickbox_types::stat::Kind;
@@ -22,10 +24,12 @@ const GAPS_FILE: &str = "ignored-gaps";
 /// What is left of the search of one directory.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Unsearched {
+    /// The directory that moved.
     pub(super) top: DirectoryKey,
     /// The paths that it had, the last one first.
     pub(super) from: Vec<FormerPath>,
     pub(super) by: MovedBy,
+    /// Which of the files that have lost their line get a pin.
     pub(super) pinning: Pinning,
     /// The directories to search, by their paths below it.
     pub(super) gaps: Vec<RelPath>,
@@ -35,14 +39,18 @@ pub(super) struct Unsearched {
 }
 
 impl Unsearched {
-    /// The part that lies in the directory `key` at the path `below`.
+    /// The part of this search that lies in the subdirectory `key`, whose path below the top is `below`. It is a search
+    /// of its own, with paths relative to that subdirectory. `None` if no gap touches the subdirectory.
     fn part_in(&self, key: DirectoryKey, below: &RelPath) -> Option<Self> {
         let root = RelPath::root();
         let inside = |gap: &RelPath| {
+            // A subdirectory inside a gap is a gap as a whole.
             if below.is_within(gap) { Some(root.clone()) } else { gap.rebased(below, &root) }
         };
         let gaps: Vec<_> = self.gaps.iter().filter_map(inside).collect();
-        let deeper = |it: &FormerPath| FormerPath::new(joined(&it.path, below), it.rules.clone());
+        let deeper = |former: &FormerPath| {
+            FormerPath::new(joined(&former.path, below), former.rules.clone())
+        };
         (!gaps.is_empty()).then(|| Self {
             top: key,
             from: self.from.iter().map(deeper).collect(),
@@ -79,6 +87,8 @@ impl Gaps {
 }
 
 impl Engine {
+    /// Reads the gaps at a start. If their file is damaged, any file may have lain in one, which is as bad as a loss of
+    /// the pins.
     pub(super) fn load_gaps(&mut self) -> Result<(), Fatal> {
         let Ok(Some(all)) = state_file::load(&self.disk.state.dir()?, GAPS_FILE) else {
             log::error!("event=pins_damaged file={GAPS_FILE}");
@@ -94,8 +104,9 @@ impl Engine {
         if !gaps.is_unsaved {
             return;
         }
-        // The index has the search after a loss, which version 0.5.0 could not read here.
-        let all: Vec<_> = gaps.all.iter().filter(|it| it.pinning != Pinning::Unvouched).collect();
+        // The search after a loss of the pins is noted in the index instead. Version 0.5.0 could not read it here.
+        let all: Vec<_> =
+            gaps.all.iter().filter(|rest| rest.pinning != Pinning::Unvouched).collect();
         let save = |dir| state_file::save(&dir, GAPS_FILE, &all, Survives::Outage);
         match self.disk.state.dir().map_err(Into::into).and_then(save) {
             Ok(()) => self.sightings.ignoring.gaps.is_unsaved = false,
@@ -114,12 +125,13 @@ impl Engine {
         let Some(key) = self.key_of(directory)? else { return Ok(parts) };
         let mut at = directory;
         let mut below = RelPath::root();
+        // A search may have begun at this directory or at any above it.
         for _ in 0..DEPTH_MAX {
             let top = self.key_of(at)?;
             parts.extend(
                 all.iter()
-                    .filter(|it| Some(it.top) == top)
-                    .filter_map(|it| it.part_in(key, &below)),
+                    .filter(|rest| Some(rest.top) == top)
+                    .filter_map(|rest| rest.part_in(key, &below)),
             );
             let Some(row) = self.row(at)? else { break };
             at = row.parent;
@@ -128,7 +140,8 @@ impl Engine {
         Ok(parts)
     }
 
-    /// Lets a directory that is about to move take its gaps along.
+    /// Lets a directory that is about to move take its gaps along. The search of the directory above would not find it
+    /// any more, and its files would be released.
     pub(super) fn carry_gaps(&mut self, row: &Placed, key: DirectoryKey) -> Result<(), Fatal> {
         for above in self.gaps_in(row.parent)? {
             if let Some(part) = above.part_in(key, &RelPath::root().join(&row.name)) {
@@ -146,6 +159,7 @@ impl Engine {
         kind: Kind,
     ) -> Result<(), Fatal> {
         for part in self.gaps_in(parent)? {
+            // Otherwise this directory was listed, and the gaps are further down.
             if part.gaps.iter().any(RelPath::is_root) {
                 let search = Search::new(part, self.path_of_row(parent)?);
                 self.pin_entry(&search, &search.top(parent), name, kind)?;
@@ -164,6 +178,7 @@ impl Engine {
             match self.row_of_directory(rest.top)? {
                 _ if !is_due(&rest) => {}
                 Some(id) => rest = self.search(id, rest)?,
+                // A directory without a row may come back. After this long it counts as deleted.
                 None if rest.seen_ms + HOME_MS <= self.clock.now_ms => rest.gaps.clear(),
                 None => {}
             }

@@ -5,6 +5,11 @@
 //!
 //! On the host that made the swap, it is copied instead. Its user may keep `site.old` as a backup, and delete the new
 //! directory to go back to it, or run a script that copies from it.
+//!
+//! A *home* is the former path of a moved directory, with its ignored entries. The *source* is that directory, and the
+//! *target* is the one that has the path now. A *pin* keeps a name ignored where no rule matches it. An entry may be a
+//! secret, so its pin in the target is stored before the entry gets there. A *kept* directory is one that the log has
+//! deleted, and that stays on this disk for its ignored files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,9 +38,12 @@ const SCRIPT_MS: u64 = 500;
 /// An ignored file or directory on its way back.
 #[derive(Debug)]
 pub(super) struct Homecoming {
+    /// Its path below the source.
     entry: RelPath,
     pub(super) name: Name,
+    /// The directory that holds it: the source, or one below that.
     pub(super) from: LocalId,
+    /// The counterpart of that directory in the target.
     pub(super) to: LocalId,
     /// Whether the file that has the name goes the opposite way, because the two directories were exchanged.
     is_exchange: bool,
@@ -44,6 +52,7 @@ pub(super) struct Homecoming {
 /// What can be done about one entry of a home.
 #[derive(Debug)]
 pub(super) enum Prospect {
+    /// It exists, is still ignored, and its directory in the target exists.
     Ready(Homecoming),
     /// It is gone, or no longer ignored.
     Void,
@@ -54,12 +63,14 @@ pub(super) enum Prospect {
 impl Engine {
     /// Brings ignored files back to the homes at which the log has new directories.
     pub(in crate::engine) fn bring_ignored_home(&mut self) -> Result<(), Fatal> {
+        // This changes the folder, so whatever halts placing halts it too.
         if self.sightings.ignoring.pins.homes().is_empty() || !self.may(Activity::Place) {
             return Ok(());
         }
         // A file that leaves may free the name for another one. Each further round has fewer entries.
         while std::mem::take(&mut self.sightings.ignoring.has_new_directory) {
             let mut has_moved = false;
+            // The newest home comes first: after several deployments, the files of the latest one get the names.
             for at in (0..self.sightings.ignoring.pins.homes().len()).rev() {
                 if let Some((source, target)) = self.replacement(at)?
                     && let Some(mut home) = self.sightings.ignoring.pins.homes().get(at).cloned()
@@ -83,6 +94,8 @@ impl Engine {
         let both = self.row_of_directory(home.directory)?.zip(self.resolve_local(&home.path)?);
         let Some((source, target)) = both else { return Ok(None) };
         let file = self.index.resolve(&home.path)?;
+        // The log must have the target at that path: a directory that is only on this disk may still lose the name. And
+        // both must be in the folder at the paths of their rows, and not missing or in quarantine.
         let is_ready = source != target
             && file.is_some()
             && self.file_of(target)? == file
@@ -96,16 +109,19 @@ impl Engine {
     fn bring_home(&mut self, home: &Home, source: LocalId, target: LocalId) -> Result<bool, Fatal> {
         let target_key = self.key_of(target)?;
         let source_path = self.path_of_row(source)?;
-        let is_opposite =
-            |it: &Home| Some(it.directory) == target_key && Some(&it.path) == source_path.as_ref();
-        let opposite = self.sightings.ignoring.pins.homes().iter().filter(|it| is_opposite(it));
-        let opposite: BTreeSet<_> = opposite.flat_map(|it| it.entries.iter().cloned()).collect();
+        // If the two directories were exchanged, the target has a home at the source's path. Entries in both homes swap.
+        let is_opposite = |other: &&Home| {
+            Some(other.directory) == target_key && Some(&other.path) == source_path.as_ref()
+        };
+        let opposite = self.sightings.ignoring.pins.homes().iter().filter(is_opposite);
+        let opposite: BTreeSet<_> =
+            opposite.flat_map(|other| other.entries.iter().cloned()).collect();
         let is_deleted = self.is_deleted_in_log(source)?;
         let mut done = BTreeSet::new();
         let mut stay_in_target = BTreeSet::new();
         let mut transfers = Vec::new();
         for entry in &home.entries {
-            match or_waits(self.prepare_transfer((source, target), entry, &opposite))? {
+            match or_waits(self.prepare_transfer(source, target, entry, &opposite))? {
                 Ok(Prospect::Ready(transfer)) => transfers.push(transfer),
                 Ok(Prospect::Void) => drop(done.insert(entry.clone())),
                 // The replacement is complete, and this host has given the new directory a file of its own.
@@ -113,6 +129,7 @@ impl Engine {
                     done.insert(entry.clone());
                     stay_in_target.insert(entry.clone());
                 }
+                // The name may still become free, so the entry stays in its home and is tried again.
                 Ok(Prospect::Taken) | Err(_) => {}
             }
         }
@@ -128,16 +145,19 @@ impl Engine {
             self.sightings.ignoring.stale = true;
         }
         self.save_pins();
+        // After a crash, a file that was moved without a stored pin would be sent.
         if self.sightings.ignoring.pins.is_unsaved() {
             return Ok(false);
         }
         let mut left: BTreeMap<LocalId, BTreeSet<Name>> = BTreeMap::new();
         for transfer in transfers {
+            // If only its old directory kept other users out, it is made private first, or it does not move.
             let is_exposed = self.readers_of_copy(&transfer, source)? == Readers::Owner;
             let close = |dir: &Dir| copies::close(dir, &transfer.name);
-            if is_exposed && self.dir(transfer.from).and_then(|dir| close(&dir)).is_err()
-                || or_waits(self.transfer(&transfer))?.is_err()
-            {
+            if is_exposed && self.dir(transfer.from).and_then(|dir| close(&dir)).is_err() {
+                continue;
+            }
+            if or_waits(self.transfer(&transfer))?.is_err() {
                 continue;
             }
             done.insert(transfer.entry.clone());
@@ -147,11 +167,12 @@ impl Engine {
                 left.entry(transfer.from).or_default().insert(transfer.name);
             }
         }
-        self.sightings.ignoring.pins.retain_homes(|it| {
-            if it.directory == home.directory {
-                it.entries.retain(|entry| !done.contains(entry));
-            } else if Some(it.directory) == target_key {
-                it.entries.retain(|entry| !stay_in_target.contains(entry));
+        // What has arrived or stays in the target leaves the target's own homes, or the next round would move it away.
+        self.sightings.ignoring.pins.retain_homes(|stored| {
+            if stored.directory == home.directory {
+                stored.entries.retain(|entry| !done.contains(entry));
+            } else if Some(stored.directory) == target_key {
+                stored.entries.retain(|entry| !stay_in_target.contains(entry));
             }
             true
         });
@@ -165,10 +186,11 @@ impl Engine {
         let replaced_ms = home.replaced_ms.unwrap_or(now_ms);
         let mut done = BTreeSet::new();
         for entry in &home.entries {
-            let Ok(found) = or_waits(self.find_entry((source, target), entry))? else { continue };
+            let Ok(found) = or_waits(self.find_entry(source, target, entry))? else { continue };
             if let Prospect::Ready(transfer) = found {
                 let stat = self.look(transfer.from, &transfer.name);
                 let due_ms = replaced_ms + SCRIPT_MS;
+                // The user's script may be about to run `mv old/cache site/`, which a copy at that name would break.
                 if now_ms < due_ms && stat.may_be(|stat| stat.kind == Kind::Directory) {
                     let check_ms = &mut self.sightings.ignoring.check_ms;
                     *check_ms = Some(check_ms.map_or(due_ms, |at_ms| at_ms.min(due_ms)));
@@ -181,21 +203,19 @@ impl Engine {
             }
             done.insert(entry);
         }
-        self.sightings.ignoring.pins.retain_homes(|it| {
-            if (it.directory, &it.path) == (home.directory, &home.path) {
-                it.replaced_ms = Some(replaced_ms);
-                it.entries.retain(|entry| !done.contains(entry));
+        self.sightings.ignoring.pins.retain_homes(|stored| {
+            if (stored.directory, &stored.path) == (home.directory, &home.path) {
+                stored.replaced_ms = Some(replaced_ms);
+                stored.entries.retain(|entry| !done.contains(entry));
             }
             true
         });
         Ok(())
     }
 
-    fn copy_back(
-        &mut self,
-        Homecoming { name, from, to, .. }: &Homecoming,
-        readers: Readers,
-    ) -> Placing<()> {
+    /// Copies one entry into the target, and notes what became of it (its `Trail`) for `status`.
+    fn copy_back(&mut self, way: &Homecoming, readers: Readers) -> Placing<()> {
+        let Homecoming { name, from, to, .. } = way;
         let source = self.dir_step(*from)?;
         let target = self.dir_step(*to)?;
         let path = self.path_of_row(*to)?.unwrap_or_default().join(name);
@@ -208,14 +228,16 @@ impl Engine {
         if target.look(name).known().map_err(WaitReason::Blocked)?.is_some()
             || self.row_at(*to, name)?.is_some()
         {
+            // The target's own entry stays. If that is the original of this one, the user has rolled a deployment back.
             self.sightings.ignoring.trails.roll_back(&there, entry, path);
             self.save_trails();
             return Ok(());
         }
         self.pin_in_target(name, *from, *to)?;
         let mut names = vec![name.clone()];
+        // A database without its write-ahead log lacks commits.
         names.extend(self.side_files_to_follow(*from, &source, name)?);
-        let trail = match copies::copy(names, (&source, &target), &self.disk.staging, readers) {
+        let trail = match copies::copy(names, &source, &target, &self.disk.staging, readers) {
             Ok(()) => {
                 if self.may_log() {
                     log::info!("event=ignored_copied_back path=\"{path}\"");
@@ -227,6 +249,7 @@ impl Engine {
                 Trail::Left(path, why.to_string())
             }
         };
+        // Earlier levels have no trails.
         if self.untracks() {
             self.sightings.ignoring.trails.insert(entry, trail);
             self.save_trails();
@@ -237,11 +260,12 @@ impl Engine {
     /// Finds an entry, makes its directory in the target, and frees its name there.
     fn prepare_transfer(
         &mut self,
-        directories: (LocalId, LocalId),
+        source: LocalId,
+        target: LocalId,
         entry: &RelPath,
         opposite: &BTreeSet<RelPath>,
     ) -> Placing<Prospect> {
-        let Prospect::Ready(found) = self.find_entry(directories, entry)? else {
+        let Prospect::Ready(found) = self.find_entry(source, target, entry)? else {
             return Ok(Prospect::Void);
         };
         let is_taken = self
@@ -251,6 +275,8 @@ impl Engine {
             .map_err(WaitReason::Blocked)?
             .is_some();
         let is_exchange = is_taken && opposite.contains(entry);
+        // After `cp -a site new`, the target has a replicated copy of another host's file. This host's own file
+        // replaces that, but never one that was made or edited here.
         if is_taken && !is_exchange && !self.remove_replica(found.to, &found.name)? {
             return Ok(Prospect::Taken);
         }
@@ -260,7 +286,8 @@ impl Engine {
     /// Finds an entry, and makes its directory in the target.
     pub(super) fn find_entry(
         &mut self,
-        (source, target): (LocalId, LocalId),
+        source: LocalId,
+        target: LocalId,
         entry: &RelPath,
     ) -> Placing<Prospect> {
         let Some((between, name)) = entry.split() else { return Ok(Prospect::Void) };
@@ -276,6 +303,7 @@ impl Engine {
             return Ok(Prospect::Void);
         };
         let path = joined(&self.path_of_row(source)?.unwrap_or_default(), entry);
+        // It is replicated by now, so moving it would be a change for all hosts.
         if self.ignored_here(&path, stat.kind == Kind::Directory)?.is_none() {
             return Ok(Prospect::Void);
         }
@@ -290,6 +318,7 @@ impl Engine {
     /// and is kept like a deleted one: on this host only, and as long as it holds ignored files.
     fn directory_like(&mut self, parent: LocalId, model: &Placed) -> Placing<LocalId> {
         if let Some((id, _)) = self.row_at(parent, &model.name)? {
+            // A row that is no directory, or is gone, has to be settled first.
             return if self.key_of(id)?.is_some() {
                 Ok(id)
             } else {
@@ -299,6 +328,7 @@ impl Engine {
         let (Some(above), Some(seen)) = (self.file_of(parent)?, &model.seen) else {
             return Err(WaitReason::Row(parent).into());
         };
+        // The log has an entry at that name, which is yet to be placed.
         if self.index.lookup(above, &model.name)?.is_some() {
             return Err(WaitReason::Retry.into());
         }
@@ -316,6 +346,7 @@ impl Engine {
         };
         let local = self.rows.new_id();
         let dir = self.dir_step(parent)?;
+        // With an id that the log never assigns, it looks like a directory that the log has deleted, and is not sent.
         self.expose_new(local, parent, &dir, deleted_id(local), &record)?;
         self.keep_for_ignored(local);
         Ok(local)
@@ -324,20 +355,21 @@ impl Engine {
     /// Frees a name if all that is there came from the log and is unchanged. Its files go to the history.
     fn remove_replica(&mut self, parent: LocalId, name: &Name) -> Placing<bool> {
         let Some((top, _)) = self.row_at(parent, name)? else {
+            // An entry without a row exists only on this host. Only an empty directory can go without loss.
             return Ok(self.dir_step(parent)?.rmdir(name).is_ok());
         };
         let mut ids = vec![top];
         ids.extend(self.rows().below(top, ROWS_MAX)?.unwrap_or_default());
         let mut rows = Vec::new();
         for id in ids {
-            let Some(row) = self.row(id)?.filter(|_| !self.pending.is_ahead(id)) else {
-                return Ok(false);
-            };
-            if !self.is_replica(id, &row)? {
+            let Some(row) = self.row(id)? else { return Ok(false) };
+            // All rows are checked before any goes, so that one local change keeps the whole tree.
+            if self.pending.is_ahead(id) || !self.is_replica(id, &row)? {
                 return Ok(false);
             }
             rows.push((id, row));
         }
+        // Entries go before their directories.
         for (id, _) in rows.into_iter().rev() {
             self.take_away(id)?;
         }
@@ -392,11 +424,13 @@ impl Engine {
         else {
             return Ok(None);
         };
+        // A rule may match only files or only directories, so it counts only if the kind of the entry is known.
         if found.surely_exists()
             && self.sightings.ignoring.here.certainly_by(&new, is_directory).is_some()
         {
             return Ok(None);
         }
+        // An existing pin goes along, because it names the line whose removal releases the file.
         let pin = self
             .key_of(from)?
             .and_then(|from| self.sightings.ignoring.pins.get(from, name).cloned());
@@ -405,6 +439,7 @@ impl Engine {
         Ok(Some((key, name.clone(), pin)))
     }
 
+    /// Moves an entry into the target, or exchanges it with the one there, together with SQLite's side files.
     pub(super) fn transfer(&mut self, transfer: &Homecoming) -> Placing<()> {
         let Homecoming { name, from, to, is_exchange, .. } = transfer;
         let source = self.dir_step(*from)?;
@@ -438,7 +473,8 @@ impl Engine {
         if self.may_log() {
             log::info!("event=ignored_moved_back path=\"{path}\"");
         }
-        // If the log had the file before a rule ignored it, that record stays in the former directory.
+        // If the log had the file before a rule ignored it, that record stays in the former directory. So the rows at
+        // both names are dropped: they are not about the files that are there now.
         for directory in [*from, *to] {
             self.lifecycle.unsynced.insert(directory);
             self.row_at(directory, name)?.map_or(Ok(()), |(top, _)| self.drop_rows_from(top))?;
@@ -484,19 +520,23 @@ impl Engine {
         Ok((kept.contains(&id) && self.is_deleted_in_log(id)?).then_some((id, row)))
     }
 
-    /// Renames a kept directory whose name another directory of the log needs. That name is then its home.
+    /// Renames a kept directory to `NAME.kept-N`, because another directory of the log needs its name. That name is
+    /// then its home, so its ignored files can follow into the new directory.
     pub(in crate::engine) fn move_kept_aside(
         &mut self,
         parent: LocalId,
         name: &Name,
     ) -> Placing<()> {
-        let Some((id, mut row)) = self.kept_at(parent, name)?.filter(|_| self.protects_ignored())
-        else {
+        let Some((id, mut row)) = self.kept_at(parent, name)? else { return Ok(()) };
+        // Earlier levels have no pins, so the files could lose their rule by the rename.
+        if !self.protects_ignored() {
             return Ok(());
-        };
+        }
         let ending = format!(".kept-{}", id.get());
         let aside = Name::new([name.as_bytes(), ending.as_bytes()].concat());
+        // The name may be too long with the ending.
         row.name = aside.unwrap_or_else(|_| Name::made(ending));
+        // The base gets the name too, or the rename would count as a user's change.
         if let Some(base) = &mut row.base {
             base.view.place.name = row.name.clone();
         }

@@ -10,15 +10,18 @@ use crate::placed::Placed;
 pub(super) enum IgnoreState {
     /// It is compared and replicated.
     Replicated,
-    /// It is ignored, and the log still has it. Before level 9 also if the log had it.
+    /// It is ignored, and the log still has it. The row stays as it is, and is neither proposed nor placed. If the rule
+    /// goes, its base tells which side has changed. Before level 9, where ignored files do not leave the log's tree,
+    /// this is also the state if the log has deleted it.
     Dormant,
-    /// It is ignored, and not in the log.
+    /// It is ignored, and not in the log. The row is dropped, and the file stays on this disk.
     Untracked,
-    /// A user moved it to an ignored path.
+    /// A user moved it to an ignored path. For the other hosts that is a deletion.
     MovedAway,
 }
 
-/// Whether a row is a directory, as far as rules for directories go.
+/// Whether a row is a directory, which decides whether a rule such as `build/` matches it. A file that is gone has the
+/// kind of its base, so that the same rules match its deletion.
 pub(super) fn is_directory(row: &Placed) -> bool {
     match (&row.seen, &row.base) {
         (Some(seen), _) => seen.stat.kind == Kind::Directory,

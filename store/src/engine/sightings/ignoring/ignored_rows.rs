@@ -1,4 +1,9 @@
 //! What the rules mean for single files, and what follows for their rows and for placing them.
+//!
+//! An ignored file is neither proposed nor placed, and may be the only copy of what it holds. A file of this disk is
+//! *ignored* by its path here, and a record is *hidden* if its path in the log is ignored. The two differ only while a
+//! rename is under way. A *kept* directory is one that the log has deleted, and that stays on this disk for its ignored
+//! files. A *pin* keeps a name ignored on this host after it has lost its rule.
 
 use pickbox_fs::{Dir, FolderError, Found};
 use pickbox_types::name::{Name, RelPath};
@@ -33,6 +38,8 @@ impl Engine {
         if self.is_hidden(base.id, &record)? {
             return Ok(IgnoreState::Dormant);
         }
+        // It is ignored here and not in the log, so one side has renamed it. If that was the log, the file has to
+        // follow.
         let moved = row.seen.is_some() && self.place_of(row)? != base.view.place;
         Ok(if moved { IgnoreState::MovedAway } else { IgnoreState::Replicated })
     }
@@ -50,7 +57,7 @@ impl Engine {
         Ok(self.ignored_here(&path, is_directory(row))?.is_some())
     }
 
-    /// Whether a file of the log is on this disk and ignored.
+    /// Whether a file of the log has a row that is dormant: it is ignored, and stays as it is.
     pub(in crate::engine) fn is_asleep(&mut self, id: FileId) -> Result<bool, Fatal> {
         let Some(local) = self.row_of(id)? else { return Ok(false) };
         let Some(row) = self.row(local)? else { return Ok(false) };
@@ -78,13 +85,16 @@ impl Engine {
     ) -> Result<bool, Fatal> {
         match self.ignore_state(id, row)? {
             IgnoreState::Replicated => return Ok(false),
+            // It has left the log's tree. Its rows go without a deletion, and the files stay.
             IgnoreState::Untracked if row.base.is_some() => self.drop_rows_from(id)?,
+            // The log never had it, but may have files that were moved into it. For the other hosts, those are deleted.
             IgnoreState::Untracked => {
                 self.children_vanish(id)?;
                 self.set_row(id, None)?;
             }
             IgnoreState::MovedAway => self.vanished(id)?,
             IgnoreState::Dormant => {
+                // Nothing of it is sent or repaired any more, so all work for it ends.
                 self.pending.withdraw(id);
                 self.pending.end_missing(id);
                 self.outbound.data.remove(id);
@@ -95,6 +105,7 @@ impl Engine {
                     if is_over {
                         self.set_row(id, None)?;
                     } else if row.seen.is_none() {
+                        // If the rule goes, this is a deletion to send, and no walk would find it.
                         self.sightings.ignoring.dormant_gone.insert(id);
                     }
                 }
@@ -113,12 +124,15 @@ impl Engine {
             let is_dir = matches!(seen, observation::Seen::Directory(_));
             return Ok(self.ignored_here(path, is_dir)?.is_some());
         }
+        // The rest is about a name that is gone. The work files of package managers are ignored without any ignore
+        // file.
         if self.is_work_file(path, false)? {
             return Ok(true);
         }
         if self.sightings.ignoring.is_empty() {
             return Ok(false);
         }
+        // It may have had a pin, which ends with its file.
         self.check_pins_soon();
         // Only its row says whether it was a directory.
         let Some(id) = self.resolve_local(path)? else { return Ok(false) };
@@ -131,16 +145,20 @@ impl Engine {
         let Some((directory, name)) = path.split() else { return Ok(()) };
         let Some(parent) = self.resolve_local(&directory)? else { return Ok(()) };
         self.review_left_out(parent, &name, path)?;
+        // The sighting may be of the removal of the last ignored file in a kept directory.
         self.try_kept(parent)?;
         let Some((id, row)) = self.row_at(parent, &name)? else { return Ok(()) };
         if !self.is_ignored_row(id, &row)? {
+            // An ignored entry of another kind has replaced it, such as a directory `build/` a file `build`.
             return self.vanished(id);
         }
         if self.ignore_state(id, &row)? != IgnoreState::Replicated {
             return self.settle(id);
         }
         // No look will tell more about it. The log has it at a path that is not ignored, where it is placed.
-        if let Some(base) = row.base.filter(|_| self.pending.end_look(id)) {
+        if let Some(base) = row.base
+            && self.pending.end_look(id)
+        {
             self.inbound.unplaced.insert(base.id);
         }
         Ok(())
@@ -156,8 +174,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Whether a directory holds only ignored files, so that it is kept on this disk when the log has deleted it
-    /// (trap T12).
+    /// Whether a directory holds only ignored files, so that it is kept on this disk when the log has deleted it. If
+    /// that cannot be found out, the answer is no, and the removal stays pending.
     pub(in crate::engine) fn holds_only_ignored(
         &mut self,
         id: LocalId,
@@ -168,6 +186,7 @@ impl Engine {
         let Ok(below) = below else { return Ok(false) };
         // A user may remove it at any moment.
         let Found::Present(names) = below.names() else { return Ok(false) };
+        // Without rules, an empty directory has nothing to be kept for.
         if names.is_empty() && self.sightings.ignoring.is_empty() {
             return Ok(false);
         }
@@ -183,9 +202,11 @@ impl Engine {
             {
                 continue;
             }
+            // Any other entry must be a directory that is kept itself.
             let Some((there, _)) = self.row_at(id, &name)? else { return Ok(false) };
             if !self.sightings.ignoring.kept.contains(&there) {
-                // Its removal may have been passed over while another directory's rules applied to this path.
+                // The log has deleted this entry, and nothing is under way for it. Its removal may have been passed
+                // over while another directory's rules applied to this path, so it is queued again.
                 if let Some(file) = self.file_of(there)?
                     && self.index.record(file)?.is_none()
                     && self.pending.reason(there).is_none()
@@ -223,8 +244,8 @@ impl Engine {
         }
     }
 
-    /// Whether an ignored entry would be replicated after a move into another directory: no rule covers it there, or it
-    /// would need another name.
+    /// Whether an entry of a directory in quarantine is ignored, and would be replicated after a move into the
+    /// directory `into`: no rule covers it there, or it would need another name.
     pub(in crate::engine) fn would_be_unignored(
         &mut self,
         parent: LocalId,
@@ -236,12 +257,14 @@ impl Engine {
         if self.sightings.ignoring.is_empty() {
             return Ok(false);
         }
+        // In doubt it stays: a secret that was sent cannot be recalled.
         let Ok(stat) = from.look(name).known() else { return Ok(true) };
         let is_directory = stat.is_some_and(|stat| stat.kind == Kind::Directory);
         match self.path_of_row(into)? {
             Some(path) if self.ignored_here(&path.join(name), is_directory)?.is_some() => {
                 Ok(to.look(name).may_exist())
             }
+            // In quarantine it has no path for a rule to match, so only its pin tells that it is ignored.
             _ => self.is_pinned(parent, name),
         }
     }
@@ -249,6 +272,7 @@ impl Engine {
     /// Notes that a directory is kept for the ignored files in it.
     pub(in crate::engine) fn keep_for_ignored(&mut self, id: LocalId) {
         self.sightings.ignoring.kept.insert(id);
+        // The removal of its other entries has changed its time.
         self.restore_former_time(id);
     }
 
@@ -283,8 +307,9 @@ impl Engine {
             None => false,
         };
         match (record, row) {
+            // An ignored record is not placed.
             (Some(record), None) if is_hidden => {
-                // The log may have the only other copy.
+                // The log may have the only other copy of its bytes, so they go into the history.
                 if let Body::File { content, .. } = record.body
                     && let Some(data) = self.inbound.incoming.take(id, content)
                 {
@@ -292,15 +317,20 @@ impl Engine {
                 }
                 Ok(true)
             }
+            // The log has deleted it, but an ignored file is never removed.
             (None, Some((local, row))) if is_ignored => Ok(self.settle_ignored(local, &row)?),
+            // Both sides are ignored, so the file stays as it is.
             (Some(_), Some(_)) if is_ignored && is_hidden => Ok(true),
+            // The log has moved it to an ignored path.
             (Some(record), Some((local, row))) if is_hidden => {
                 self.hide(local, row, record).map(|()| true)
             }
+            // The log has moved it out of an ignored path. It follows only if it is still as its row says.
             (Some(_), Some((local, mut row))) if is_ignored => {
                 let now = self.look_for(&row).known().map_err(WaitReason::Blocked)?;
                 if row.is_seen_directory() && now.is_none() {
-                    // The watcher does not report that. The directory of the log is made anew.
+                    // The watcher does not report the deletion of an ignored directory, so the move would fail for
+                    // ever. The directory of the log is made anew.
                     self.drop_rows_from(local)?;
                     return Err(WaitReason::Retry.into());
                 }
@@ -308,8 +338,8 @@ impl Engine {
                     && !is_directory(&row)
                     && !self.stands_as_seen(row.parent, &row.name)?;
                 if has_changed || matches!(self.actual(&row)?, Actual::Unread) {
-                    // The watcher does not read ignored files. This one stays, and the version of the log is placed
-                    // anew.
+                    // It may have been edited while it was ignored, and the watcher does not read ignored files. So
+                    // this one stays, and the version of the log is placed anew.
                     row.base = None;
                     self.set_row(local, Some(&row))?;
                     self.settle(local)?;
@@ -325,20 +355,23 @@ impl Engine {
     /// history otherwise. One that was edited here stays, as a new file.
     fn hide(&mut self, local: LocalId, mut row: Placed, record: &Record) -> Placing<()> {
         let Some(actual) = self.decided(local, &row)? else {
+            // The file is gone from this disk, so there is nothing to move.
             self.set_row(local, None)?;
             return Ok(());
         };
         let agreed = self.agreed_of(record);
         match reconcile(Some(&agreed), row.base.as_ref(), Some(&actual)) {
             Decision::Place(parts) if parts.place == Part::Change => {}
+            // Only a move is followed. Other changes of an ignored record are not placed.
             Decision::Place(_) => return Ok(()),
             _ => {
                 self.settle(local)?;
                 return Ok(());
             }
         }
+        // A limit of 0 gives `None` if there is any row below it.
         if self.rows().below(local, 0)?.is_none() {
-            // Its entries are in the log too, so it cannot be removed.
+            // Its entries are in the log too, so it cannot be removed. It needs its new parent on this disk.
             self.make_hidden_directory(record.parent)?;
         }
         if let Some(parent) = self.row_of(record.parent)?
@@ -350,6 +383,7 @@ impl Engine {
                 return Ok(moved?);
             }
         }
+        // It cannot be moved. Only content that the log has may leave the folder.
         if row.base.as_ref().is_some_and(|base| base.view.body == actual.body) {
             return self.take_away(local);
         }
@@ -367,7 +401,9 @@ impl Engine {
             && let Some(record) = self.index.record(at)?
             && self.is_hidden(at, &record)?
         {
-            missing.push((std::mem::replace(&mut at, record.parent), record));
+            let above = record.parent;
+            missing.push((at, record));
+            at = above;
         }
         missing.iter().rev().try_for_each(|(id, record)| self.place_new(*id, record))
     }
@@ -388,7 +424,10 @@ impl Engine {
         while let Some((dir, record, after)) = stack.pop() {
             let next = self.index.children(dir, after.as_ref(), 1)?.pop();
             let Some((name, id)) = next else {
-                found.extend(record.map(|record| (dir, record)));
+                // A directory comes after its entries. The topmost one has no record here, and is left to the caller.
+                if let Some(record) = record {
+                    found.push((dir, record));
+                }
                 continue;
             };
             stack.push((dir, record, Some(name)));

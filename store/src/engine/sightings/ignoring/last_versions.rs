@@ -1,6 +1,8 @@
-//! Copies the last version of a file that left the tree into the history. The file itself stays in the folder.
+//! Copies the last version of a file into the history when a new ignore rule takes it out of the cluster's tree.
 //!
-//! The bytes are verified by their hash, so a log that has only grown since then still gives its version.
+//! A deleted file is moved into the history, but this one stays in the folder, so it has to be copied. That is done a
+//! few pieces a pass, so that edits do not wait. A program may write to the file meanwhile. The copy is kept only if it
+//! has the hash of the version, so a log file that has only grown since then still gives its version.
 
 use std::collections::VecDeque;
 
@@ -58,9 +60,11 @@ impl Copying {
 }
 
 impl Engine {
-    /// Has the file of a row copied, if it turns out to have this content.
+    /// Queues the file of a row to be copied, if it turns out to have this content. An empty file has no bytes to keep.
     pub(super) fn keep_last_version(&mut self, row: &Placed, content: ContentId, size: u64) {
-        if let (Ok(Some(directory)), 1..) = (self.path_of_row(row.parent), size) {
+        if let Ok(Some(directory)) = self.path_of_row(row.parent)
+            && size > 0
+        {
             let version = LastVersion { path: directory.join(&row.name), content, size };
             self.sightings.ignoring.last_versions.waiting.push_back(version);
         }
@@ -90,6 +94,8 @@ impl Engine {
             }
             let staged = Name::made(STAGED.to_owned());
             let content = copying.version.content;
+            // The hash fails after a read error or an edit. And a content that `pickbox forget` has removed must not
+            // come back.
             let is_wanted = copying.check.finish().is_ok() && !self.index.is_forgotten(content)?;
             if !is_wanted || !self.keep_in_history(&staged, content) {
                 drop(self.disk.staging.unlink(&staged));
@@ -98,11 +104,15 @@ impl Engine {
         Ok(())
     }
 
+    /// Opens a file and its copy. `None` if the version is not to be copied, or cannot be.
     fn begin_copy(&self, version: LastVersion) -> Option<Copying> {
         let history = &self.disk.history;
+        // Unlike a move into the history, a copy takes new space, and must not fill the disk.
         let has_room = version.size <= history.room().bytes.min(self.free_bytes() / 2);
-        let (directory, name) =
-            version.path.split().filter(|_| has_room && !history.has(version.content))?;
+        let (directory, name) = version.path.split()?;
+        if !has_room || history.has(version.content) {
+            return None;
+        }
         let from = self.disk.folder.dir(&directory).ok()?.open_read(&name).ok()?;
         let to = self.disk.staging.create_anew(&Name::made(STAGED.to_owned())).ok()?;
         Some(Copying { check: ContentCheck::new(version.content), version, from, to, done: 0 })

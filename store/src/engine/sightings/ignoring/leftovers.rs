@@ -1,5 +1,9 @@
 //! Removes what must not keep a deleted directory on this disk: dead sockets, ignored files with the rule
 //! `ignored=disposable`, and those that were copied into the directory's successor.
+//!
+//! When another host deletes a directory, this host's ignored files in it normally stay, and the directory with them:
+//! no other host and no history has those files. The three kinds above are the exceptions, because nothing of value is
+//! lost with them. Errors are dropped, since whatever is not removed simply keeps the directory.
 
 use std::sync::Arc;
 
@@ -15,6 +19,7 @@ use crate::placed::LocalId;
 /// A step of removing a disposable tree.
 #[derive(Debug)]
 enum Removal {
+    /// An entry to judge, with the path by which the rules are asked about it.
     Entry(RelPath),
     /// A directory whose entries were dealt with.
     Emptied,
@@ -30,17 +35,20 @@ impl Engine {
             let Found::Present(stat) = dir.look(&name) else { continue };
             let path = path.join(&name);
             if stat.kind == Kind::Special {
-                // A socket that cannot be tested goes too, as it would with `rm -r` on this host.
+                // A socket that a program listens on stays. One that the daemon may not test (`Private`) goes like a
+                // dead one, as it would with `rm -r` on this host.
                 if let Some(SocketState::Dead | SocketState::Private) = dir.socket_state(&name) {
                     drop(dir.unlink(&name));
                 }
             } else if let Some(entry) = key.map(|key| (key, name.clone()))
                 && self.is_superseded(&entry, &stat)
             {
+                // The directory that replaced this one has a copy, and the original has not changed since.
                 drop(dir.unlink(&name));
                 self.sightings.ignoring.trails.remove(&entry);
             } else if self.ignored_here(&path, stat.kind == Kind::Directory)?.is_some() {
-                // Programs such as pip rename a directory before they delete it.
+                // Programs such as pip rename a directory before they delete it. The file then stays ignored by a
+                // *pin*, and the rule `ignored=disposable` matches the path that the pin remembers.
                 let pin = key.and_then(|key| self.sightings.ignoring.pins.get(key, &name));
                 self.remove_disposable(&dir, name, pin.map_or(path, |pin| pin.origin().clone()));
             }
@@ -58,6 +66,7 @@ impl Engine {
             };
             let Found::Present(stat) = dir.look(&name) else { continue };
             let is_directory = stat.kind == Kind::Directory;
+            // Each entry is judged by itself: a narrower rule may keep a file in a disposable directory.
             let policy = self.index.rules().policy(path.as_bytes(), is_directory);
             if policy.ignored != IgnoredFiles::Disposable {
                 continue;
@@ -76,7 +85,9 @@ impl Engine {
         }
     }
 
-    /// Removes a dead socket that has the name of a file of the log, and returns whether there was one.
+    /// Removes a dead socket that has the name of a file of the log, and returns whether there was one. `error` is why
+    /// that file could not be placed. The socket would block it for good. One that cannot be tested may be in use, and
+    /// stays. So does any at a level before `Level::RULES`, where all nodes behave as version 0.2.0.
     pub(in crate::engine) fn remove_dead_socket(
         &mut self,
         error: &FolderError,
@@ -95,7 +106,9 @@ impl Engine {
     pub(in crate::engine) fn try_all_kept(&mut self) -> Result<(), Fatal> {
         let mut kept = Vec::new();
         for id in &self.sightings.ignoring.kept {
-            kept.extend(self.path_of_row(*id)?.map(|path| (path, *id)));
+            if let Some(path) = self.path_of_row(*id)? {
+                kept.push((path, *id));
+            }
         }
         kept.sort_unstable();
         kept.into_iter().rev().try_for_each(|(_, id)| self.try_kept(id))

@@ -1,8 +1,12 @@
 //! Withholds the files that may have been pinned, on a host that cannot vouch for its pins.
 //!
-//! Nothing tells a file that only a lost pin kept here from one that was never sent. So once the log is applied, the
-//! folder is searched, and each old entry that the log never had gets a pin without a rule. The rule `unignore` decides
-//! about it as about any other. The search is a [gap](super::gaps) until it is complete.
+//! A *pin* keeps a file ignored on this host after it has lost its rule, as by a rename of its directory. Such a file
+//! may be a secret, and nothing tells it from one that was never sent once its pin is lost. So when the log is applied,
+//! the folder is searched, and each old entry that the log never had gets a pin without a rule. The rule `unignore`
+//! decides about it as about any other. The search is a [gap](super::gaps) until it is complete: each entry that the
+//! watcher reports meanwhile is judged on the spot.
+//!
+//! An *adoption* is the comparison of an existing folder with the log, when a host joins with files.
 
 use std::sync::Arc;
 
@@ -40,7 +44,8 @@ const VERSIONS_MAX: usize = 64;
 pub(in crate::engine) enum Lost {
     /// The pins are gone. Any file may have had one.
     Pins,
-    /// The pins are there, but not the rows. They may be outdated, and no move since the last run is known.
+    /// The pins are there, but not the rows. The pins may be outdated, and no move since the last run is known. So only
+    /// files that a known rule may have covered are withheld, and an ordinary rejoin needs no decision.
     Rows,
     /// The state directory is new, and the folder has the mark of the member with this number. If that is another host,
     /// the folder is a copy, and this host never had pins.
@@ -73,7 +78,23 @@ pub(super) enum Suspicion {
     None,
     /// A rule ignores it, or it is no part of the folder.
     Ignored,
+    /// It may have had a pin, and gets one until the admin decides.
     Withheld,
+}
+
+/// Why an entry that the rules leave in doubt cannot be a secret that a lost pin kept back.
+#[derive(Clone, Copy, Debug)]
+enum NeedsNoPin {
+    /// Nothing of another file system is replicated.
+    MountPoint,
+    /// It was made after the pins were lost, so it had none.
+    MadeAfterLoss,
+    /// SQLite's journals and write-ahead logs are never sent by themselves. Their database is judged instead.
+    SideFile,
+    /// It is, or holds, a replicated file that a user has moved.
+    MovedHere,
+    /// The log has or had this version at this path, so the cluster knows it already.
+    VersionOfLog,
 }
 
 impl Engine {
@@ -86,7 +107,7 @@ impl Engine {
     /// Takes up the search that this start or a former one has noted.
     pub(super) fn load_pin_loss(&mut self) -> Result<(), Fatal> {
         self.sightings.ignoring.loss =
-            self.meta(LOSS_ROW)?.and_then(|it| postcard::from_bytes(&it).ok());
+            self.meta(LOSS_ROW)?.and_then(|bytes| postcard::from_bytes(&bytes).ok());
         if self.sightings.ignoring.loss.is_some() {
             self.sightings.ignoring.gaps.keep(Unsearched {
                 top: DirectoryKey::ROOT,
@@ -102,11 +123,13 @@ impl Engine {
 
     /// Goes on with the search, and ends the loss once the pins are stored that replace the lost ones.
     pub(in crate::engine) fn search_after_pin_loss(&mut self) -> Result<(), Fatal> {
+        // Until the log is applied, files that the cluster has would look as if it never had them.
         if self.sightings.ignoring.loss.is_none() || !self.is_live() {
             return Ok(());
         }
         self.refresh_rules()?;
-        // Nothing below an ignore file is sent while that is being fetched.
+        // The search needs the rules, or it would pin files that a line ignores. It can wait: nothing below an ignore
+        // file is sent while that is being fetched.
         let has_rules = !self.misses_rules();
         self.search_gaps_of(|rest| has_rules && rest.pinning == Pinning::Unvouched)?;
         self.check_pins_soon();
@@ -135,24 +158,29 @@ impl Engine {
             return Ok(Suspicion::None);
         };
         let is_directory = kind == Kind::Directory;
+        // These need no pin: the cluster's level has none yet, the path is Pickbox's own, or it is ignored anyway.
         if !self.protects_ignored()
             || is_own(path)
             // A name of rpm is ignored only for a while, so it may have needed a pin.
-            || rpm_digits(name.as_bytes()).is_none() && self.is_work_file(path, is_directory)?
+            || (rpm_digits(name.as_bytes()).is_none() && self.is_work_file(path, is_directory)?)
             || self.sightings.ignoring.here.certainly_by(path, is_directory).is_some()
-            // This host's changes there are set aside, and never sent.
+            // In a directory of another writer, this host's changes are set aside, and never sent.
             || self.writers.fence_at(path, Reach::Entry).is_some()
         {
             return Ok(Suspicion::Ignored);
         }
         let is_logged = self.index.resolve(path)?.is_some();
         let may_have_had_pin = match self.unignoring(path, is_directory) {
+            // The admin has released such files already.
             Unignoring::Always => false,
-            // Otherwise it is taken for an edit, and becomes a conflict copy.
+            // At a path that the log has, another content is taken for an edit, and becomes a conflict copy.
             Unignoring::Edit => !is_logged,
+            // A declared secret must not spread as a conflict copy either. But a directory of the log is judged entry
+            // by entry.
             Unignoring::Never => !(is_logged && is_directory),
         };
         let has_row = parent.map_or(Ok(None), |id| self.row_at(id, &name))?.is_some();
+        // An entry with a row was not ignored. A special file is never sent, and an ignore file always is.
         if !may_have_had_pin || has_row || kind == Kind::Special || is_ignore_file(&name) {
             return Ok(Suspicion::None);
         }
@@ -163,12 +191,7 @@ impl Engine {
             .and_then(|dir| dir.look(&name).map(|stat| (dir, stat)));
         let is_withheld = match found {
             Found::Present((dir, stat)) => {
-                let is_mount_point = stat.dev != self.disk.folder.identity().dev;
-                !is_mount_point
-                    && loss.may_predate(&stat, wall_time(&self.disk.folder))
-                    && !dir.database_beside(&name).surely_exists()
-                    && !self.is_or_has_known_inode((&dir, &name), &stat)?
-                    && !self.is_version_of_log(&dir, &name, path, &stat)?
+                self.why_needs_no_pin(loss, &dir, &name, path, &stat)?.is_none()
             }
             // It may have moved on, and be found again.
             Found::Absent | Found::Unknown(_) => true,
@@ -176,10 +199,36 @@ impl Engine {
         Ok(if is_withheld { Suspicion::Withheld } else { Suspicion::None })
     }
 
+    /// Why an entry that the rules leave in doubt is not withheld after all. `None` if it is.
+    fn why_needs_no_pin(
+        &self,
+        loss: PinLoss,
+        dir: &Dir,
+        name: &Name,
+        path: &RelPath,
+        stat: &Stat,
+    ) -> Result<Option<NeedsNoPin>, Fatal> {
+        Ok(if stat.dev != self.disk.folder.identity().dev {
+            Some(NeedsNoPin::MountPoint)
+        } else if !loss.may_predate(stat, wall_time(&self.disk.folder)) {
+            Some(NeedsNoPin::MadeAfterLoss)
+        } else if dir.database_beside(name).surely_exists() {
+            Some(NeedsNoPin::SideFile)
+        } else if self.is_or_has_known_inode(dir, name, stat)? {
+            Some(NeedsNoPin::MovedHere)
+        } else if self.is_version_of_log(dir, name, path, stat)? {
+            Some(NeedsNoPin::VersionOfLog)
+        } else {
+            None
+        })
+    }
+
+    /// Whether any file may have had a pin. Otherwise only those count that a known rule may have covered.
     fn has_lost_all_pins(&self, lost: Lost) -> bool {
         match lost {
             Lost::Pins => true,
             Lost::Rows => false,
+            // A folder with the mark of another host is a copy, for which this host never had pins.
             Lost::StateOf(number) => !self.index.members().members.iter().any(|member| {
                 member.id.get() == number && member.id != self.me && member.name != self.name
             }),
@@ -190,12 +239,15 @@ impl Engine {
     fn may_have_had_rule(&self, path: &RelPath, is_directory: bool) -> Result<bool, Fatal> {
         let Some((parent, name)) = path.split() else { return Ok(false) };
         let mut files = self.sightings.ignoring.files.values();
+        // A line such as `/site/.env` spells out a directory, and stops matching when that moves. Former paths are not
+        // known, so it is enough that such a line has this name, and that a directory above may have moved.
         let mut may_have_left_rule =
             files.any(|file| file.rules.names_in_subdirectory(&name, is_directory));
         let mut has_moved = false;
-        for above in std::iter::successors(Some(parent), |it| Some(it.split()?.0)) {
+        for above in std::iter::successors(Some(parent), |below| Some(below.split()?.0)) {
             let id = self.index.resolve(&above)?;
             let record = id.map_or(Ok(None), |id| self.index.record(id))?;
+            // A directory may have moved if the log lacks it, or if it got its name after its creation.
             has_moved |= !above.is_root()
                 && id.zip(record).is_none_or(|(id, record)| record.named > id.index);
             for rules in self.former_rules_in(&above)? {
@@ -220,22 +272,24 @@ impl Engine {
         Ok(texts.map(|text| Rules::parse(&text)).collect())
     }
 
-    /// Whether an entry, or one below it, has a row. It was moved there, and a pin would make that a deletion.
-    fn is_or_has_known_inode(&self, at: (&Dir, &Name), stat: &Stat) -> Result<bool, Fatal> {
+    /// Whether an entry, or one below it, has a row. It was moved there, and a pin would make that a deletion on the
+    /// other hosts. What cannot be listed may hold such an entry, so it counts too.
+    fn is_or_has_known_inode(&self, parent: &Dir, name: &Name, stat: &Stat) -> Result<bool, Fatal> {
         let row = self.tables()?.of_inode(stat.ino)?;
-        if row.map_or(Ok(None), |id| self.seen_stat(id))?.is_some_and(|it| it.same_inode(stat)) {
+        if row.map_or(Ok(None), |id| self.seen_stat(id))?.is_some_and(|seen| seen.same_inode(stat))
+        {
             return Ok(true);
         }
-        // An adoption deletes nothing.
+        // An adoption deletes nothing, so a directory can be pinned without a look inside.
         if stat.kind != Kind::Directory || self.lifecycle.adoption.is_some() {
             return Ok(false);
         }
-        let listed =
-            Found::from(at.0.open_dir(at.1)).and_then(|dir| dir.names().map(|it| (dir, it)));
+        let listed = Found::from(parent.open_dir(name))
+            .and_then(|dir| dir.names().map(|names| (dir, names)));
         let Found::Present((dir, names)) = listed else { return Ok(listed.may_exist()) };
         for name in names {
             let is_known = match dir.look(&name) {
-                Found::Present(stat) => self.is_or_has_known_inode((&dir, &name), &stat)?,
+                Found::Present(stat) => self.is_or_has_known_inode(&dir, &name, &stat)?,
                 found => found.may_exist(),
             };
             if is_known {
@@ -259,28 +313,26 @@ impl Engine {
         }
         let current = self.index.resolve(path)?.map_or(Ok(None), |id| self.index.record(id))?;
         let ended = self.index.ended_at(path)?;
-        // It left the cluster by a rule, and each host has kept its own.
+        // It left the cluster by a rule, and each host has kept its own. So the past does not make it a replicated file.
         let was_untracked =
-            ended.first().is_some_and(|it| it.more.note == Some(ChangeNote::Untracked));
+            ended.first().is_some_and(|change| change.more.note == Some(ChangeNote::Untracked));
         if was_untracked && current.is_none() {
             return Ok(false);
         }
         let kept = self.index.newest_history(&HistoryFilter::Path(path), VERSIONS_MAX)?;
-        let mut versions = (current.into_iter().map(|it| (it.body, it.attributes.mtime)))
-            .chain(
-                ended
-                    .into_iter()
-                    .filter_map(|it| it.before)
-                    .map(|it| (it.body, it.attributes.mtime)),
-            )
-            .chain(kept.into_iter().map(|it| (it.body, it.attributes.mtime)));
+        let former = ended.into_iter().filter_map(|change| change.before);
+        let mut versions = current
+            .into_iter()
+            .map(|record| (record.body, record.attributes.mtime))
+            .chain(former.map(|state| (state.body, state.attributes.mtime)))
+            .chain(kept.into_iter().map(|row| (row.body, row.attributes.mtime)));
         let read = match stat.kind {
             Kind::Directory if self.index.has_history_below(path)? => return Ok(true),
             Kind::Directory => Found::Present(Body::Directory),
             Kind::Symlink => {
                 Found::from(dir.read_link(name)).map(|(_, target)| Body::Symlink { target })
             }
-            // Reading it would hold up the engine.
+            // Reading a large file would hold up the engine, so its size and time have to do.
             _ if stat.size > INLINE_BYTES_MAX => {
                 let has_size = |body| matches!(body, Body::File { size, .. } if size == stat.size);
                 return Ok(versions.any(|(body, mtime)| has_size(body) && mtime == stat.mtime));

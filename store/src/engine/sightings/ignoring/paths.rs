@@ -1,4 +1,9 @@
 //! Says which rule ignores a path, in the log and on this disk.
+//!
+//! The rules belong to directories, and are turned into rules by path when they are needed. There are two such sets,
+//! `agreed` for the log and `here` for this disk, because a directory has two paths while its rename is under way.
+//! `pinned` has both together with the *pins*, the names that stay ignored on this host although they have lost their
+//! rule.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,13 +45,16 @@ impl Engine {
         if rule.is_none()
             && let Some(work_file) = self.work_file_at_or_above(path, is_dir)?
         {
-            // The watcher, a walk and the cut of a service all ask here, so no such file is missed.
+            // The files that dpkg and rpm make while they unpack are ignored without a line. A name like rpm's is
+            // ignored only for a while, which begins here. The watcher, a walk and the cut of a service all ask here,
+            // so no such file is missed.
             self.note_work_file(work_file)?;
             rule = Some(RuleRef::of_work_files());
         }
         Ok(rule)
     }
 
+    /// Tells the watcher the rules and pins of this disk, so that it passes over ignored paths.
     pub(super) fn send_rules_to_watcher(&mut self) {
         let here = self.sightings.ignoring.pinned.here.clone();
         self.out.push_back(Outgoing::Watch(WatchRequest::Ignore(here)));
@@ -57,9 +65,10 @@ impl Engine {
         if self.sightings.ignoring.is_empty() {
             return;
         }
-        let shares_file_system =
+        // Only the move of a directory with an ignore file in or below it changes the paths of rules.
+        let has_rules_below =
             row.base.as_ref().is_some_and(|base| self.sightings.ignoring.dirs.contains(&base.id));
-        self.sightings.ignoring.stale |= shares_file_system;
+        self.sightings.ignoring.stale |= has_rules_below;
     }
 
     /// Makes the rules by path anew if they are stale, and sends them to the watcher if they changed.
@@ -70,6 +79,7 @@ impl Engine {
         let mut agreed = BTreeMap::new();
         let mut here = BTreeMap::new();
         let mut dirs = BTreeSet::new();
+        // If there are too many ignore files, the oldest count, which are the same on all hosts.
         let files: Vec<_> = self
             .sightings
             .ignoring
@@ -82,18 +92,20 @@ impl Engine {
             let local = if dir == FileId::ROOT { Some(LocalId::ROOT) } else { self.row_of(dir)? };
             if let Some(path) = self.index.path_of(dir)? {
                 if local.is_none() {
-                    // A directory of this disk at that path is about to become that one.
+                    // The log's directory has no row yet. A directory of this disk at that path is about to become that
+                    // one, so its files must not be sent meanwhile. Rules of a directory that is here go first.
                     here.entry(path.clone()).or_insert_with(|| rules.clone());
                 }
                 agreed.insert(path, rules.clone());
             }
             if let Some(local) = local
                 && let Some(path) = self.path_of_row(local)?
-                // A directory that lost its name to another one still has the same path.
+                // A directory that lost its name to another one still has the same path. The one that is there wins.
                 && (!here.contains_key(&path) || self.is_standing(local)?)
             {
                 here.insert(path, rules);
             }
+            // A move of this directory, or of any above it, makes the rules stale again.
             let mut at = dir;
             while dirs.insert(at) {
                 let Some(record) = self.index.record(at)? else { break };
@@ -142,6 +154,7 @@ impl Engine {
         }
         for id in self.sightings.ignoring.kept.clone() {
             let Some(row) = self.row(id)? else { continue };
+            // A directory that the log has again is no longer kept just for its ignored files.
             let is_back = match &row.base {
                 Some(base) => self.index.record(base.id)?.is_some(),
                 None => true,

@@ -1,4 +1,9 @@
 //! Stores the pins, finds them by path, and ends those that are released or no longer needed.
+//!
+//! A *pin* keeps one name in one directory ignored on this host after it has lost its rule, as by a rename above it.
+//! The file may be a secret, so in doubt a pin stays. Pins are stored by the inode of their directory. A *home* is the
+//! former path of a moved directory, a *trail* says what became of one of its ignored entries, and a *gap* is a part of
+//! it that could not be searched yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -48,6 +53,7 @@ impl Engine {
                 self.set_meta(STORED_ROW, &[])?;
                 Some(pins)
             }
+            // Neither the other file nor the index knows of any pins, so this host never had one.
             Found::Absent if paths.is_empty() && self.meta(STORED_ROW)?.is_none() => {
                 Some(Pins::default())
             }
@@ -124,7 +130,8 @@ impl Engine {
     }
 
     /// Gives a directory the pins of one that had its path and is nowhere any more, as after the folder was copied to
-    /// another disk. Only names that it has, and that the log does not have, are pinned.
+    /// another disk. Only names that it has are pinned, since a later file needs a line. Names that the log has are
+    /// not: a pin would stop their replication.
     pub(super) fn inherit_pins(&mut self, id: LocalId) -> Result<(), Fatal> {
         if !self.sightings.ignoring.pins.has_names() {
             return Ok(());
@@ -155,7 +162,8 @@ impl Engine {
             && self.key_of(parent)?.is_some_and(|key| pins.get(key, name).is_some()))
     }
 
-    /// Whether no rule matches a path that is ignored on this disk. Nodes before that level cannot be told so.
+    /// Whether no rule matches a path that is ignored on this disk, for `pickbox why`. It is false before
+    /// `Level::UNTRACK`, because older nodes do not know that answer.
     pub(in crate::engine) fn is_only_pinned(&self, path: &RelPath, is_directory: bool) -> bool {
         self.untracks() && self.sightings.ignoring.here.by(path, is_directory).is_none()
     }
@@ -169,17 +177,26 @@ impl Engine {
         let mut paths = BTreeMap::new();
         for key in ignoring.pins.directories() {
             let Some(id) = self.row_of_directory(key)? else { continue };
+            // A change of this row, or of any above it, changes the paths of the pins.
             let mut at = id;
             while rows.insert(at) {
                 let Some(row) = self.tables()?.shared(at)? else { break };
                 at = row.parent;
             }
+            // A directory that has lost its name must not put its pins on the one that has the path now.
             let on_disk = if self.is_standing(id)? { self.path_of_row(id)? } else { None };
             let in_log = self.file_of(id)?.map_or(Ok(None), |file| self.index.path_of(file))?;
-            paths.extend(on_disk.clone().map(|path| (key, path)));
+            if let Some(dir) = &on_disk {
+                paths.insert(key, dir.clone());
+            }
             for (name, pin) in ignoring.pins.names_in(key) {
-                here.extend(on_disk.as_ref().map(|dir| (dir.join(name), pin.rule())));
-                agreed.extend(in_log.as_ref().map(|dir| (dir.join(name), pin.rule())));
+                if let Some(dir) = &on_disk {
+                    here.insert(dir.join(name), pin.rule());
+                }
+                // The pin counts for the log's path too, so that no file is placed over the pinned one.
+                if let Some(dir) = &in_log {
+                    agreed.insert(dir.join(name), pin.rule());
+                }
             }
         }
         let here = Arc::new(ignoring.here.with_pins(here));
@@ -205,8 +222,9 @@ impl Engine {
         self.index.rules().policy(path.as_bytes(), is_directory).unignore
     }
 
-    /// Ends the pins whose rule an edit takes back.
+    /// Ends the pins whose rule an edit takes back, except those with `unignore=never`.
     pub(super) fn release_pins(&mut self, edit: &RuleEdit) -> Result<(), Fatal> {
+        // Searches by the former rules would pin the released files again.
         self.sightings.ignoring.departures.clear();
         self.unpin(|pin, path, unignore| {
             unignore != Unignoring::Never && pin.is_released_by(edit, path)
@@ -219,9 +237,11 @@ impl Engine {
             return Ok(());
         }
         let at = self.index.position().index;
+        // A start applies old entries again. A rule of that time may be gone, and must not release a later pin.
         self.unpin(|pin, _, unignore| unignore == Unignoring::Always && pin.is_as_old_as(at))
     }
 
+    /// Ends the pins for which `ends` holds. It gets the pin, its current path, and the value of `unignore` there.
     fn unpin(&mut self, ends: impl Fn(&Pin, &RelPath, Unignoring) -> bool) -> Result<(), Fatal> {
         for key in self.sightings.ignoring.pins.directories() {
             let row = self.row_of_directory(key)?;
@@ -241,12 +261,13 @@ impl Engine {
         Ok(())
     }
 
-    /// Compares a directory with the log after it lost pins.
+    /// Compares a directory with the log after it lost pins. Changes at those names were neither sent nor placed.
     pub(super) fn unpinned_in(&mut self, directory: Option<LocalId>) -> Result<(), Fatal> {
         let before = self.sightings.ignoring.former();
         self.sightings.ignoring.stale = true;
         self.refresh_rules()?;
         match directory.map_or(Ok(None), |id| self.file_of(id))? {
+            // As after a move, any entry may have been ignored.
             Some(file) => self.review(file, RuleChange::Moves, &before),
             None => directory.map_or(Ok(()), |id| self.ask_rescan(id)),
         }
@@ -271,18 +292,20 @@ impl Engine {
         if self.sightings.ignoring.check_ms.take_if(|due_ms| *due_ms <= now_ms).is_none() {
             return Ok(());
         }
+        // Until the first scan ends, the rows may not show where a directory is, and its pins would seem needless.
         let mut is_undecided = !self.has_scanned();
         if self.has_scanned() {
             self.search_gaps_of(|rest| rest.pinning != Pinning::Unvouched)?;
             self.search_after_pin_loss()?;
             is_undecided |= !self.sightings.ignoring.gaps.is_empty();
-            // A pin may have come to such a path with its directory.
+            // A pin may have come to a path with `unignore=always` by a move of its directory.
             self.release_pins_by_rule()?;
             for key in self.sightings.ignoring.pins.directories() {
                 is_undecided |= self.check_pins_in(key)?;
             }
             self.sightings.ignoring.pins.retain_homes(|home| now_ms < home.since_ms + HOME_MS);
         }
+        // This makes the next pass try the homes again, for the entries that had to wait.
         self.sightings.ignoring.has_new_directory = true;
         if is_undecided || !self.sightings.ignoring.pins.homes().is_empty() {
             self.check_pins_soon();
@@ -305,11 +328,17 @@ impl Engine {
             let is_gone = dir.as_ref().is_some_and(|dir| dir.look(name) == Found::Absent);
             if row.is_some() && !is_gone {
                 pin.absent_since_ms = None;
-                let path = path.as_ref().filter(|_| is_standing).map(|path| path.join(name));
-                return path
-                    .is_none_or(|path| rules.certainly_by(&path, pin.is_directory).is_none());
+                // A line that ignores the file again makes the pin needless. But the path of a directory that has lost
+                // its name says nothing about its files.
+                return match &path {
+                    Some(path) if is_standing => {
+                        rules.certainly_by(&path.join(name), pin.is_directory).is_none()
+                    }
+                    _ => true,
+                };
             }
-            // A directory may be outside the folder for a while, or in a part that a walk has not reached.
+            // A missing file gets a moment, since editors save by renaming the old one away. A missing directory gets
+            // longer: it may be outside the folder for a while, or in a part that a walk has not reached.
             let grace_ms = if is_gone { CHECK_MS } else { HOME_MS };
             let stays = now_ms < *pin.absent_since_ms.get_or_insert(now_ms) + grace_ms;
             is_undecided |= stays;
@@ -317,6 +346,7 @@ impl Engine {
             stays
         });
         self.sightings.ignoring.stale |= has_removed;
+        // The log may have a file for the name that is free now. A pin that a line has replaced changes nothing.
         if has_lost_file {
             self.unpinned_in(row)?;
         }
@@ -336,10 +366,11 @@ impl Engine {
             .clone()
             .take(NAMED_MAX)
             .map(|(path, rule)| {
-                let release = match line_for(path).filter(|_| self.untracks()) {
-                    Some(line) => format!("run `pickbox rule set {} unignore=always`", shell_word(line)),
-                    None => "turn that line into a comment afterwards".to_owned(),
-                };
+                // Earlier levels have no rule `unignore`, and no line can express some names.
+let release = match line_for(path) {
+Some(line) if self.untracks() => format!("run `pickbox rule set {} unignore=always`", shell_word(line)),
+_ => "turn that line into a comment afterwards".to_owned(),
+};
                 let why = if rule.is_presumed() {
                     format!("it may have been ignored by {rule}")
                 } else {

@@ -2,6 +2,9 @@
 //!
 //! A *pin* keeps a name in a directory ignored although no rule matches it any more. A *home* is the former path of a
 //! directory that was moved: if another directory gets that path, the ignored files go back there.
+//!
+//! An ignored file may be a secret, which cannot be recalled once it is sent. So a rename or the loss of an ignore file
+//! releases nothing. Only a deliberate edit that takes back the file's own line does, or the rule `unignore=always`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -47,6 +50,7 @@ pub(super) struct Pin {
     /// The path at which the rule ignored it.
     origin: RelPath,
     pub(super) is_directory: bool,
+    /// The ignore file that had the rule, by its path of that time.
     file: RelPath,
     line: u32,
     pattern: String,
@@ -65,6 +69,7 @@ pub(super) struct RuleEdit {
     /// Its rules before and after, for paths relative to that directory.
     old: Ignored,
     new: Ignored,
+    /// The log entry that made the change.
     at: Index,
 }
 
@@ -77,6 +82,7 @@ impl RuleEdit {
     /// Whether a path was ignored by the old rules and is not by the new ones, if the file is in `directory`.
     fn takes_back(&self, directory: &RelPath, path: &RelPath, is_directory: bool) -> bool {
         path.rebased(directory, &RelPath::root()).is_some_and(|below| {
+            // Rules whose bytes are unknown release nothing: old ones do not count as a match, and new ones do.
             self.old.certainly_by(&below, is_directory).is_some()
                 && self.new.by(&below, is_directory).is_none()
         })
@@ -97,21 +103,28 @@ impl Pin {
         RuleRef { file: self.file.clone(), line: self.line, pattern: self.pattern.clone() }
     }
 
-    /// Whether it existed when this entry was applied, so that the rules as of that entry are not outdated for it.
+    /// Whether the pin existed when this entry was applied. A start applies old entries again, and the rules as of
+    /// those must not release a later pin.
     pub(super) fn is_as_old_as(&self, entry: Index) -> bool {
         self.since <= entry
     }
 
     /// Whether an edit takes back the rule for the former path of the file, or one for its current `path`.
     pub(super) fn is_released_by(&self, edit: &RuleEdit, path: &RelPath) -> bool {
-        let (former, _) = self.file.split().unzip();
-        let former = former.unwrap_or_default();
-        // The ignore file may have been renamed with a directory above both.
-        let is_its_file = former == edit.directory
-            || path.is_within(&edit.directory) && !edit.directory.is_root() && !former.is_root();
-        edit.at > self.since
-            && (is_its_file && edit.takes_back(&former, &self.origin, self.is_directory)
-                || edit.takes_back(&edit.directory, path, self.is_directory))
+        // A start applies old entries again. An edit from before the pin was no decision about it.
+        if edit.at <= self.since {
+            return false;
+        }
+        let former = self.file.split().map(|(directory, _)| directory).unwrap_or_default();
+        // The ignore file may have been renamed with a directory above both, so one that is above the pinned file now
+        // may be the same. That cannot be so at the top of the folder, which is never renamed.
+        let may_have_moved_along =
+            path.is_within(&edit.directory) && !edit.directory.is_root() && !former.is_root();
+        let is_its_file = former == edit.directory || may_have_moved_along;
+        let takes_back_own_line =
+            is_its_file && edit.takes_back(&former, &self.origin, self.is_directory);
+        // A user may also add a line for the current path, and then remove it.
+        takes_back_own_line || edit.takes_back(&edit.directory, path, self.is_directory)
     }
 }
 
@@ -122,7 +135,8 @@ pub(super) struct Home {
     pub(super) path: RelPath,
     /// The ignored files and directories that moved with it, relative to it.
     pub(super) entries: Vec<RelPath>,
-    /// Whether a user of this host moved it.
+    /// Whether a user of this host moved it. The entries are then copied and not moved, since that user may go back to
+    /// it.
     pub(super) is_own: bool,
     /// Since when another directory has the path.
     #[serde(skip)]
@@ -176,7 +190,8 @@ impl Pins {
         &self.paths
     }
 
-    /// Takes in where directories are. Those that are not found keep their last paths.
+    /// Takes in where directories are. Those that are not found keep their last paths: after the folder was copied to
+    /// another disk, the directory at that path inherits their pins.
     pub(super) fn note_paths(&mut self, found: PinPaths) {
         self.paths.retain(|key, _| self.names.contains_key(key));
         for (key, path) in found {
@@ -200,9 +215,10 @@ impl Pins {
         self.names.get(&directory).into_iter().flatten()
     }
 
-    /// The pin of a name. One that 0.3.0 stored for an ignore file does not count.
+    /// The pin of a name. One that 0.3.0 stored for an ignore file does not count, since all hosts need the same rules.
     pub(super) fn get(&self, directory: DirectoryKey, name: &Name) -> Option<&Pin> {
-        self.names.get(&directory)?.get(name).filter(|_| !is_ignore_file(name))
+        let pin = self.names.get(&directory)?.get(name)?;
+        if is_ignore_file(name) { None } else { Some(pin) }
     }
 
     /// Pins a name. As with rules, an ignore file is ignored only together with its directory.
@@ -230,7 +246,8 @@ impl Pins {
         has_removed
     }
 
-    /// Notes that an entry took rules away without an edit; false if a former run has applied that entry.
+    /// Notes that an entry took rules away, so that the files which they ignored are searched for and pinned. False if
+    /// a former run has applied that entry: a second search would pin files that were made or released since.
     pub(super) fn sweep(&mut self, at: Index) -> bool {
         let is_new = at > self.swept;
         if is_new {
@@ -244,7 +261,8 @@ impl Pins {
         &self.homes
     }
 
-    /// Notes that a directory was moved to `to`. A directory that is back at its home has no new one.
+    /// Notes that a directory was moved from `home` to `to`. A directory that is back at an earlier home ends that one
+    /// and gets no new one: its files are where they belong. A home without entries would have nothing to give.
     pub(super) fn moved(&mut self, home: Home, to: Option<&RelPath>) {
         let is_back = |old: &Home| old.directory == home.directory && Some(&old.path) == to;
         if self.homes.iter().any(is_back) {

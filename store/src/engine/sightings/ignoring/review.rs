@@ -1,4 +1,8 @@
 //! Compares the files below a directory again after its rules changed.
+//!
+//! While a path is ignored, its changes are neither sent nor placed, and no later event repeats them. So when a rule
+//! goes, the log's records, the rows and the disk are each gone through. When a rule comes, pending work for the files
+//! that it covers has to end.
 
 use std::collections::BTreeSet;
 
@@ -18,15 +22,21 @@ impl Engine {
         change: RuleChange,
         before: &FormerRules,
     ) -> Result<(), Fatal> {
+        // Records that are ignored now have to leave the log's tree.
         self.search_for_ignored(dir);
+        // The log is being replayed at a start. Everything is compared after that anyway.
         if !self.is_live() {
             return Ok(());
         }
         self.review_open()?;
+        // An ignore file that could not be decoded may be repaired now.
         self.review_withheld()?;
+        // No file is released, so the costly comparison of everything below is not needed.
         if change == RuleChange::Adds {
             return Ok(());
         }
+        // After a move, the former rules are for other paths, and cannot tell what was ignored. `None` means that any
+        // file may have been.
         let before = (change == RuleChange::TakesBack).then_some(before);
         self.review_records(dir, before)?;
         let local = if dir == FileId::ROOT { Some(LocalId::ROOT) } else { self.row_of(dir)? };
@@ -51,8 +61,10 @@ impl Engine {
         self.ask_rescan(id)
     }
 
-    /// Settles rows that waited for something and are ignored now.
+    /// Ends the pending work and the reported problems of paths that are ignored now, and retries what the former rules
+    /// held up.
     fn review_open(&mut self) -> Result<(), Fatal> {
+        // These files were deleted while they were ignored. No walk would find that.
         for id in std::mem::take(&mut self.sightings.ignoring.dormant_gone) {
             self.settle(id)?;
         }
@@ -63,9 +75,11 @@ impl Engine {
                 self.settle(id)?;
             }
         }
+        // The watcher does not look at ignored paths again, so nothing else would end these reports.
         let here = self.sightings.ignoring.pinned.here.clone();
         self.sightings.left_out.retain(|path, is_dir| here.by(path, is_dir).is_none());
         self.sightings.open_for_writing.retain(|path| here.by(path, false).is_none());
+        // Deleted directories that stay for their ignored files may have none left.
         for id in self.sightings.ignoring.kept.clone() {
             self.try_kept(id)?;
         }
@@ -90,9 +104,14 @@ impl Engine {
                     if now.by(&at, is_dir).is_some() {
                         continue;
                     }
-                    let was = before.is_none_or(|before| before.agreed.by(&at, is_dir).is_some());
-                    // A row of another kind, or at another path, may not have been ignored with it.
-                    if was && (before.is_some() || self.row_of(id)?.is_none()) {
+                    let is_to_be_placed = match before {
+                        // Also if it has a row: one of another kind, or at another path, may not have been ignored with
+                        // the record, and `review_rows` would pass over it.
+                        Some(before) => before.agreed.by(&at, is_dir).is_some(),
+                        // After a move, `review_rows` compares all rows.
+                        None => self.row_of(id)?.is_none(),
+                    };
+                    if is_to_be_placed {
                         self.inbound.unplaced.insert(id);
                     }
                     if is_dir {
@@ -116,13 +135,13 @@ impl Engine {
                     if is_directory(&row) {
                         stack.push(id);
                     }
-                    let was = match (before, self.path_of_row(id)?) {
+                    let may_have_been_ignored = match (before, self.path_of_row(id)?) {
                         (Some(before), Some(path)) => {
                             before.here.by(&path, is_directory(&row)).is_some()
                         }
                         _ => true,
                     };
-                    if was {
+                    if may_have_been_ignored {
                         self.settle(id)?;
                     }
                 }

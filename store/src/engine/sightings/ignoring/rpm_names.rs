@@ -2,6 +2,9 @@
 //!
 //! While rpm unpacks a package, it makes one file after the other, all with the same digits. Then it renames them. So a
 //! name is replicated once no new one with its digits has appeared for a while.
+//!
+//! Work files must stay on their host: hosts that upgrade a package at once would rename and delete each other's. But a
+//! user's file with such a name must not be ignored for ever.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,8 +23,9 @@ const REVIEW_MS: u64 = 5_000;
 /// An entry of the folder whose name may be that of a work file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::engine) struct Candidate {
+    /// When it was first noticed, in milliseconds of this run.
     pub(super) since_ms: u64,
-    /// A later file with the same name begins a new wait.
+    /// Its inode number. A later file with the same name begins a new wait.
     pub(super) ino: u64,
     /// The row of its directory, if that has one. It leads to the entry after a rename above it.
     pub(super) parent: Option<LocalId>,
@@ -30,9 +34,12 @@ pub(in crate::engine) struct Candidate {
 /// The names of this host that look like work files of rpm, and that the cluster does not have.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct RpmNames {
+    /// The names that are ignored for now.
     waiting: BTreeMap<RelPath, Candidate>,
-    /// Those that have outlasted any installation, until they have a row.
+    /// Those that have outlasted any installation, and are no longer ignored. They are kept until they have a row, or
+    /// the next look would begin a new wait.
     outlasted: BTreeSet<RelPath>,
+    /// The earliest time of the next review. Each one goes through all names, so it is not made in every pass.
     review_ms: u64,
 }
 
@@ -70,6 +77,8 @@ impl RpmNames {
 
     /// Takes the names whose wait is over.
     pub(super) fn take_due(&mut self, now_ms: u64) -> Vec<(RelPath, Candidate)> {
+        // The first file of a large package waits until the last is unpacked. So the quiet time counts from the newest
+        // name with the same digits, and other installations do not prolong it.
         let mut newest_ms = BTreeMap::<Option<RpmDigits>, u64>::new();
         for (path, candidate) in &self.waiting {
             let newest = newest_ms.entry(rpm_digits(path.as_bytes())).or_default();

@@ -1,8 +1,9 @@
 //! Tells an edit of an ignore file from its loss.
 //!
 //! Only an edit releases the files that a rule ignored. If the ignore file is deleted, or an older version comes back,
-//! each host pins them: `rsync --delete`, `git checkout` and restores do that without anybody thinking of the rules.
-//! The rule `unignore` decides otherwise.
+//! each host *pins* them, which keeps them ignored without a line. `rsync --delete`, `git checkout` and restores do
+//! that without anybody thinking of the rules, and a secret that has spread cannot be recalled. The rule `unignore`
+//! decides otherwise.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,12 +33,16 @@ impl Engine {
         }
     }
 
-    /// The operation that accompanies the change of a row, if it is an ignore file that was deleted here. Only this node
-    /// knows that of one that has come back since.
+    /// The operation that accompanies the change of a row, if it is an ignore file that was deleted here. If another
+    /// one has come to its name since, the log sees only a new version, which the other hosts would take for an edit.
+    /// Earlier levels do not have the operation.
     pub(in crate::engine) fn keeps_ignored(&self, id: LocalId, row: &Placed) -> Option<Op> {
         let is_gone = row.seen.is_none() && is_ignore_file(&row.name);
         let was_deleted = is_gone || self.sightings.ignoring.deleted.contains(&id);
-        let base = row.base.as_ref().filter(|_| was_deleted && self.protects_ignored())?;
+        let base = row.base.as_ref()?;
+        if !was_deleted || !self.protects_ignored() {
+            return None;
+        }
         Some(Op::KeepIgnored { id: base.id })
     }
 
@@ -49,21 +54,26 @@ impl Engine {
         }
     }
 
-    /// Whether a change of an ignore file is an edit.
+    /// Whether a change of an ignore file is an edit, and not its creation, deletion or restore.
     pub(super) fn is_edit_of_rules(&self, change: &Change, touch: &Touched) -> Result<bool, Fatal> {
         let Some((before, after)) = touch.before.as_ref().zip(touch.after.as_ref()) else {
             return Ok(false);
         };
         let Body::File { content, size } = after.body else { return Ok(false) };
+        // `Replace` and `Cut` come from a write in the folder. Anything else comes from a client, such as `restore`.
         let is_by_client =
             !matches!(change.ops.get(touch.op), Some(Op::Replace { .. } | Op::Cut(_)));
-        // Removing the last line is an edit, also the second time.
-        let may_be_backup = is_by_client || self.untracks() && size > 0;
-        let is_restored = after.attributes.mtime < before.attributes.mtime
-            || may_be_backup && self.is_former_version(content)?;
+        // `cp` of a backup makes the same system calls as an editor, so from `Level::UNTRACK` on a write in the folder
+        // is judged by its contents too. But removing the last line is an edit, also the second time.
+        let may_be_backup = is_by_client || (self.untracks() && size > 0);
+        // An editor never sets the time back, but tools that restore files do.
+        let is_older = after.attributes.mtime < before.attributes.mtime;
+        let is_restored = is_older || (may_be_backup && self.is_former_version(content)?);
+        // With this operation, the author's host says that the file was deleted and made again.
         Ok(!is_restored && !change.ops.contains(&Op::KeepIgnored { id: touch.id }))
     }
 
+    /// Whether the newest version with this content in the history is that of an ignore file.
     pub(super) fn is_former_version(&self, content: ContentId) -> Result<bool, Fatal> {
         let rows = self.index.newest_history(&HistoryFilter::Content(content), 1)?;
         Ok(rows.iter().any(|row| row.path.split().is_some_and(|(_, name)| is_ignore_file(&name))))
@@ -76,8 +86,8 @@ impl Engine {
             .try_for_each(|id| self.keep_rules_in(id))
     }
 
-    /// Pins what the ignore file in a directory of a former folder ignores. The log may have replaced, moved or deleted
-    /// that file since. Call it before the entries of the directory are taken in.
+    /// On a host that joins again with its former folder, pins what the ignore file in a directory ignores. The log may
+    /// have replaced, moved or deleted that file since. Call it before the entries of the directory are taken in.
     pub(in crate::engine) fn keep_former_rules(&mut self, id: LocalId) -> Result<(), Fatal> {
         if self.adopts_former() { self.keep_rules_in(id) } else { Ok(()) }
     }
@@ -90,20 +100,24 @@ impl Engine {
         let name = Name::made(IGNORE_FILE.to_owned());
         let read = self.dir(id).and_then(|dir| dir.read_small(&name, IGNORE_BYTES_MAX));
         if let Err(FolderError::Blocked { .. } | FolderError::Other { .. }) = read {
+            // Its rules may be all that protects a file, so nothing in the directory is sent until it can be read.
             self.sightings.ignoring.unread.insert(id);
         }
         let (Ok((stat, Some(text))), Some(path)) = (read, self.path_of_row(id)?) else {
             return Ok(());
         };
+        // An ignore file from after the join is a user's edit, and not an outdated one.
         if self.adopts_former() && !self.precedes_adoption(&stat) {
             return Ok(());
         }
         self.refresh_rules()?;
         let rules = self.sightings.ignoring.here.with_file(path, Arc::new(Rules::parse(&text)));
+        // Paths that the log has by now are not pinned: the old line is outdated for them.
         self.rules_lost_in(id, &Arc::new(rules), Pinning::Unlogged)
     }
 
-    /// Pins or releases files after the log changed these ignore files. `before` are the former rules of this disk.
+    /// Pins or releases files after the log changed the ignore files in `former`. `before` are the former rules of this
+    /// disk, and `edited` are the files whose change was an edit.
     pub(super) fn rule_files_changed(
         &mut self,
         former: BTreeMap<FileId, RuleFile>,
@@ -116,23 +130,26 @@ impl Engine {
         let at = self.index.position().index;
         let mut searched = Vec::new();
         for (id, old) in former {
+            // A file that has moved to another directory is lost to this one.
             let new = self.sightings.ignoring.files.get(&id).filter(|new| new.dir == old.dir);
             if new.is_some_and(|new| new.content == old.content) {
                 continue;
             }
-            // A file that cannot be decoded takes no line back.
+            // Only an edit releases files. A file that cannot be decoded takes no line back.
             let new = new.filter(|new| edited.contains(&id) && !new.rules.is_undecodable());
             let new = new.map(|new| new.rules.clone());
             match self.index.path_of(old.dir)?.zip(new) {
                 Some((path, new)) => {
                     self.release_pins(&RuleEdit::new(path, [old.rules, new], at))?;
-                    let keeps_any =
-                        self.index.rules().has(&Assignment::Unignore(Unignoring::Never));
-                    searched.extend(keeps_any.then_some((old.dir, Pinning::ByRule)));
+                    // Files with `unignore=never` stay ignored even after an edit, and need pins for that.
+                    if self.index.rules().has(&Assignment::Unignore(Unignoring::Never)) {
+                        searched.push((old.dir, Pinning::ByRule));
+                    }
                 }
                 None => searched.push((old.dir, Pinning::All)),
             }
         }
+        // A start applies entries again. `sweep` refuses a second search, which would pin files that were made since.
         if !searched.is_empty() && self.sightings.ignoring.pins.sweep(at) {
             for (dir, pinning) in searched {
                 let local =

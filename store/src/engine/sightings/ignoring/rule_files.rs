@@ -1,4 +1,8 @@
 //! Reads the ignore files of the log, and keeps them in the index.
+//!
+//! The rules must be in force from the moment of a start, and a search of all records for them would be slow. So they
+//! are stored in the index. An ignore file whose bytes are not on this node yet has *unknown* rules: everything below
+//! it is left alone until they are fetched, since any file there may be a secret.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,8 +37,8 @@ fn text_row(content: ContentId) -> String {
 struct StoredRules(FileId, FileId, ContentId, u64, Option<Vec<u8>>);
 
 impl Engine {
-    /// Loads the rules from the index. An index without them, or a state that was just taken over from another node,
-    /// has all its records searched once.
+    /// Loads the rules from the index, and the *pins*, which keep files ignored that have lost their rule. An index
+    /// without rules, or a state that was just taken over from another node, has all its records searched once.
     pub(in crate::engine) fn load_rules(&mut self) -> Result<(), Fatal> {
         self.load_pins()?;
         self.load_rule_files()?;
@@ -50,9 +54,12 @@ impl Engine {
         for StoredRules(id, dir, content, size, mut text) in stored {
             if text.is_none() {
                 text = self.meta(&text_row(content))?;
-                self.sightings.ignoring.text_rows.extend(text.is_some().then_some(content));
+                if text.is_some() {
+                    self.sightings.ignoring.text_rows.insert(content);
+                }
             }
             let rules = Arc::new(match text {
+                // No line of such a file is in force, so its bytes are not needed.
                 _ if size > IGNORE_BYTES_MAX => Rules::too_long(),
                 Some(text) => Rules::parse(&text),
                 None => Rules::unknown(),
@@ -63,13 +70,13 @@ impl Engine {
         Ok(())
     }
 
-    /// Makes the next start search for the rules, unless they are stored again before. Another node's state is durable as
-    /// soon as it is installed, and the rules of the former one must not outlive a kill beside it.
+    /// Makes the next start search for the rules, unless they are stored again before. Call it before another node's
+    /// state is installed. That is durable at once, and after a kill the new tree would have the former rules.
     pub(in crate::engine) fn drop_stored_rules(&mut self) -> Result<(), Fatal> {
         self.drop_meta(IGNORE_ROW)
     }
 
-    /// Searches all records for ignore files.
+    /// Searches all records for ignore files, and pins or releases the files of the rules that are gone.
     pub(in crate::engine) fn find_rules(&mut self) -> Result<(), Fatal> {
         self.refresh_rules()?;
         let before = self.sightings.ignoring.here.clone();
@@ -88,15 +95,20 @@ impl Engine {
             }
         }
         self.sightings.ignoring.stale = true;
-        // A state does not say how an ignore file came to be changed.
+        // Only an edit of an ignore file releases the files that it ignored. After a restore they stay pinned, since a
+        // secret that has spread cannot be recalled. Another node's state does not say which of the two happened, so
+        // contents that the history knows count as a restore.
         let mut edited = BTreeSet::new();
         for (id, file) in &self.sightings.ignoring.files {
-            edited.extend((!self.is_former_version(file.content)?).then_some(*id));
+            if !self.is_former_version(file.content)? {
+                edited.insert(*id);
+            }
         }
         self.rule_files_changed(former, &before, &edited)?;
         self.store_rules()
     }
 
+    /// Writes the rules into the index.
     pub(super) fn store_rules(&mut self) -> Result<(), Fatal> {
         let former = std::mem::take(&mut self.sightings.ignoring.text_rows);
         let mut stored = Vec::new();
@@ -104,6 +116,8 @@ impl Engine {
         let mut room = ROW_TEXT_BYTES_MAX;
         for (id, file) in &self.sightings.ignoring.files {
             let mut text = file.rules.text();
+            // A text that does not fit into the main row gets a row of its own. That is named by its content, so it is
+            // written only once, however many files share it and however often other rules change.
             if let Some(text) = text.take_if(|text| text.len() > room)
                 && text_rows.insert(file.content)
                 && !former.contains(&file.content)
@@ -139,6 +153,7 @@ impl Engine {
         let rules = Arc::new(if size > IGNORE_BYTES_MAX {
             Rules::too_long()
         } else {
+            // `names` checks the hash: wrong bytes would give this host other rules than the rest.
             let inline = inline.filter(|bytes| content.names(bytes)).map(<[u8]>::to_vec);
             let text = match inline {
                 Some(text) => Some(text),
@@ -169,6 +184,8 @@ impl Engine {
         if let Some(text) = known.and_then(|file| file.rules.text()) {
             return Ok(Some(text.to_vec()));
         }
+        // A file that becomes an ignore file by a rename has its bytes in no entry. They may wait to be placed, be in
+        // staging, in the folder or in the history. Bytes from the disk may have changed, so their hash is checked.
         if let Some(bytes) = self.inbound.incoming.get(id, content) {
             return Ok(Some(bytes.into_owned()));
         }
@@ -196,7 +213,7 @@ impl Engine {
         let history = &self.disk.history;
         let bytes_max = usize::try_from(INLINE_BYTES_MAX).ok()?;
         let object = history.open_object(content).and_then(|file| file.read_up_to(bytes_max).ok());
-        object.or_else(|| history.read_packed(content)).filter(|it| content.names(it))
+        object.or_else(|| history.read_packed(content)).filter(|bytes| content.names(bytes))
     }
 
     /// Tries again to send the rules to the watcher, and to get the contents of ignore files that are not here.
@@ -228,7 +245,10 @@ impl Engine {
                 self.store_rules()?;
                 self.refresh_rules()?;
                 self.unknown_rules_end();
+                // After a loss of the pins, the search for files to withhold waits for the rules. It must come before
+                // the review, which sends files.
                 self.search_after_pin_loss()?;
+                // The unknown rules ignored everything below them, so the real ones can only take back.
                 self.review(record.parent, RuleChange::TakesBack, &before)?;
                 self.check_pins_soon();
             } else {
@@ -238,10 +258,12 @@ impl Engine {
         Ok(())
     }
 
-    /// Prepares the review of the files that were passed over below unknown rules. They may be as old as any, and in a
-    /// folder that is being adopted they must be judged like the rest.
+    /// Prepares the review of the files that were passed over below unknown rules.
     pub(super) fn unknown_rules_end(&mut self) {
+        // Their changes may be from any entry, so no `wait` may succeed until they are placed.
         self.inbound.unplaced.begin(Index::ZERO);
+        // This host is joining with existing files. That must not end before a walk has found these too, or they would
+        // be sent as new edits without being judged like the rest.
         if self.lifecycle.adoption.is_some() {
             self.sightings.ignoring.walk = Walk::Asked;
             self.ask_watch(WatchRequest::Rescan(RelPath::root()));

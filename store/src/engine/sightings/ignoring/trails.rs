@@ -1,4 +1,8 @@
 //! What became of the ignored entries of directories that were replaced.
+//!
+//! After `mv site old; mv new site`, the new directory gets copies of some ignored files of the old one. A *trail*
+//! records that for one entry of the old directory. `status` shows the trails. They also decide whether the original
+//! may be deleted with its directory, which is otherwise never done to an ignored file.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -19,7 +23,8 @@ const MOVED_IN_MAX: usize = 4_096;
 /// An entry of a directory on this disk.
 pub(super) type EntryKey = (DirectoryKey, Name);
 
-/// One state of a file: inode, size and time of the last write.
+/// One state of a file: inode, size and time of the last write. An original with another stamp has changes that its
+/// copy lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Stamp(u64, u64, Time);
 
@@ -59,6 +64,8 @@ impl Trails {
         self.entries.iter().map(|(key, trail)| (key.clone(), trail.clone())).collect()
     }
 
+    /// Notes a trail. A full table takes no new entries, which is safe: without a trail, an original is never deleted.
+    /// An equal trail is not noted again, so that repeated checks do not write the file.
     pub(super) fn insert(&mut self, key: EntryKey, trail: Trail) {
         if self.entries.get(&key).map_or(self.entries.len() < TRAILS_MAX, |old| *old != trail) {
             self.entries.insert(key, trail);
@@ -66,7 +73,9 @@ impl Trails {
         }
     }
 
-    /// Notes that `original` is at `path` again, where `copy` was.
+    /// Notes that `original` is at `path` again, where `copy` was. The original is in use again, so it loses the trail
+    /// that would let it be deleted. If it never was copied, the two files are unrelated, and there is no rollback to
+    /// report.
     pub(super) fn roll_back(&mut self, original: &EntryKey, copy: EntryKey, path: RelPath) {
         let was_copied =
             matches!(self.get(original), Some(Trail::Copied(..) | Trail::CopiedByRule(_)));
@@ -87,12 +96,13 @@ impl Trails {
     }
 }
 
-/// New directories that came to their places by a rename. Their records do not tell.
+/// New directories that came to their places by a rename. Only those get copies of ignored files by default, and their
+/// records look like those of directories that `mkdir` made.
 #[derive(Debug, Default)]
 pub(super) struct Arrivals {
-    /// Those of this disk that the log does not have yet.
+    /// Those of this disk that the log does not have yet. Their creation is proposed with a note that says so.
     rows: BTreeSet<LocalId>,
-    /// The latest ones of the log.
+    /// The latest ones that the log has created with that note, the newest first.
     files: VecDeque<FileId>,
 }
 

@@ -1,7 +1,8 @@
 //! Keeps the new files on this host that lie below an ignore file which cannot be decoded.
 //!
-//! Such a file has no rules, so the files that the cluster has go on being replicated. Directories are sent too: one of
-//! those files may have been moved into them.
+//! Such an ignore file may be meant to cover any of them, and a secret that has spread cannot be recalled. But ignoring
+//! everything would stop the files that the cluster has already, so those go on being replicated. Directories are sent
+//! too: one of those files may have been moved into them. So are ignore files, or the repair could not be sent.
 
 use pickbox_types::alarm::Alarm;
 use pickbox_types::ignored::{IGNORE_FILE, Ignored, is_ignore_file};
@@ -20,7 +21,7 @@ pub(super) fn is_new_file(row: &Placed) -> bool {
 }
 
 impl Engine {
-    /// Leaves out a row if it is such a file, and returns whether it is.
+    /// Leaves out a row if it is a new file below an undecodable ignore file, and returns whether it is.
     pub(in crate::engine) fn withholds_new(
         &mut self,
         id: LocalId,
@@ -33,12 +34,14 @@ impl Engine {
         if self.ignore_rules_here()?.undecodable_above(&path).is_none() {
             return Ok(false);
         }
+        // The bytes of a large file travel before its proposal, and must not reach other nodes either.
         self.cancel_offer(id);
         self.leave_out(id, LeftOut::UndecodableRules)?;
         Ok(true)
     }
 
-    /// Whether such an ignore file is above a path: one in force, one on its way, or one of these `further` rules.
+    /// Whether an undecodable ignore file is above a path: one in force, one that was edited here and is not in the log
+    /// yet, or one of these `further` rules.
     pub(in crate::engine) fn has_undecodable_rules(
         &mut self,
         path: &RelPath,
@@ -46,10 +49,11 @@ impl Engine {
     ) -> Result<bool, Fatal> {
         let here = self.ignore_rules_here()?;
         let to_come = self.rules_to_come()?;
-        Ok([&*here, &to_come, further].iter().any(|it| it.undecodable_above(path).is_some()))
+        Ok([&*here, &to_come, further].iter().any(|rules| rules.undecodable_above(path).is_some()))
     }
 
-    /// Compares the files that were left out again, after the rules have changed.
+    /// Compares the files that were left out again, after the rules have changed. That leaves them out anew if their
+    /// ignore file is still undecodable.
     pub(super) fn review_withheld(&mut self) -> Result<(), Fatal> {
         let all =
             self.sightings.left_out.iter().filter(|(_, why)| **why == LeftOut::UndecodableRules);
@@ -62,7 +66,7 @@ impl Engine {
         Ok(())
     }
 
-    /// The problem of such ignore files. Any user of the host may read alarms, so it has no names.
+    /// The alarm about undecodable ignore files. Any user of the host may read alarms, so it names no path.
     pub(in crate::engine) fn undecodable_alarm(&self) -> Option<Alarm> {
         self.sightings.ignoring.has_undecodable().then(|| {
             let text = format!(

@@ -1,4 +1,9 @@
 //! Finds the pins that await the admin's decision.
+//!
+//! A *pin* keeps a file ignored on this host after it has lost its rule, because it may be a secret. But it may as well
+//! be a file that the admin expects on all hosts. So such pins are a problem (`still-ignored`) until the admin adds a
+//! line or sets the rule `unignore`. A rule is *presumed* if it is not known to have existed: the pins were lost, or an
+//! ignore file could not be decoded.
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -10,11 +15,13 @@ use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 
 impl Engine {
-    /// The pins whose rule is gone. Those in a deleted directory need no decision, nor do those that have only moved away
-    /// from their rule, unless that rule is not known.
+    /// The pins whose rule is gone. Those in a deleted directory need no decision, nor do those that have only moved
+    /// away from a line that still exists: nobody expects those files to be replicated. With a presumed rule they do,
+    /// since such a file may never have been meant to be ignored.
     pub(in crate::engine) fn unreleased(&self) -> Result<Vec<UnreleasedFiles>, Fatal> {
         let ignoring = &self.sightings.ignoring;
         let mut pinned = PinnedEntries::default();
+        // Earlier levels have no rule `unignore` to decide with.
         if !self.untracks() {
             return Ok(Vec::new());
         }
@@ -32,18 +39,22 @@ impl Engine {
                 let rule = pin.rule();
                 let is_directory = pin.is_directory;
                 let has_line = |path| ignoring.here.by(path, is_directory).is_some();
+                // The pin is in force, its file exists, and no line ignores it anyway.
                 let is_only_pinned = ignoring.pinned.here.pins().contains_key(&path)
                     && pin.absent_since_ms.is_none()
                     && !has_line(&path);
-                // The ignore file may have moved too.
+                // Its line still matches the former path. Or the ignore file has moved too, and some file still has the
+                // line.
                 let has_left_its_line = || {
                     has_line(pin.origin())
-                        || path != *pin.origin() && lines.contains(rule.pattern.trim().as_bytes())
+                        || (path != *pin.origin() && lines.contains(rule.pattern.trim().as_bytes()))
                 };
+                // Any other value of `unignore` is the admin's decision.
                 let is_undecided = is_only_pinned
                     && self.unignoring(&path, is_directory) == Unignoring::default()
-                    && (rule.is_presumed() || !is_deleted && !has_left_its_line());
-                // It may be an edit, and the host would differ from the others without a word.
+                    && (rule.is_presumed() || (!is_deleted && !has_left_its_line()));
+                // The cluster has a file at this path. The pinned one may be an edit of it, and the host would differ
+                // from the others without a word. So this is a problem even with `unignore=never`.
                 let is_in_the_way =
                     is_only_pinned && rule.is_presumed() && self.index.resolve(&path)?.is_some();
                 let entry = PinnedEntry { path: path.clone(), is_directory };
@@ -52,6 +63,7 @@ impl Engine {
                 } else if is_undecided {
                     pinned.add_undecided(&rule, entry);
                 } else {
+                    // It is no problem, but the command that is advised for the others must not release it.
                     pinned.add_other(entry);
                 }
             }

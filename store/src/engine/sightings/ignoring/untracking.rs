@@ -30,26 +30,28 @@ const PAGE_ENTRIES: usize = 1_024;
 pub(super) struct Untracking {
     /// Directories that have not been searched since their rules changed.
     unsearched: BTreeSet<FileId>,
-    /// By the number of names in their paths, so that a directory comes after its entries.
+    /// The records to untrack, by the number of names in their paths, so that a directory comes after its entries.
     found: BTreeSet<(Reverse<usize>, FileId)>,
     /// The unsearched directories that have just moved, or whose ignore file has just changed.
     changed: BTreeSet<FileId>,
-    /// Some of these may have gone, or not be ignored any more.
+    /// The spared records, for `status`. Some of these may have gone, or not be ignored any more.
     spared: BTreeSet<FileId>,
 }
 
 impl Engine {
+    /// Whether the cluster's level lets ignored files leave the tree.
     pub(super) fn untracks(&self) -> bool {
         self.index.level() >= Level::UNTRACK
     }
 
-    /// The rules of the log, without the pins of this host.
+    /// The rules of the log, without the pins of this host. A pin ignores a name on one host only, so it must take
+    /// nothing out of the tree.
     pub(in crate::engine) fn agreed_ignore_rules(&mut self) -> Result<Arc<Ignored>, Fatal> {
         self.refresh_rules()?;
         Ok(self.sightings.ignoring.agreed.clone())
     }
 
-    /// The same rules by paths of this disk.
+    /// The rules of the log by paths of this disk, without the pins of this host.
     pub(in crate::engine) fn ignore_rules_here(&mut self) -> Result<Arc<Ignored>, Fatal> {
         self.refresh_rules()?;
         Ok(self.sightings.ignoring.here.clone())
@@ -70,7 +72,9 @@ impl Engine {
                     let Some(record) = self.index.uncached_record(*id)? else { continue };
                     let path = path.join(name);
                     visit(&path, *id, &record);
-                    stack.extend((record.body == Body::Directory).then_some((*id, path)));
+                    if record.body == Body::Directory {
+                        stack.push((*id, path));
+                    }
                 }
                 page = self.index.children(directory, Some(last), PAGE_ENTRIES)?;
             }
@@ -78,14 +82,15 @@ impl Engine {
         Ok(())
     }
 
-    /// Has a directory of the log searched for ignored records.
+    /// Queues a directory of the log to be searched for ignored records.
     pub(in crate::engine) fn search_for_ignored(&mut self, directory: FileId) {
         if self.untracks() && !self.sightings.ignoring.files.is_empty() {
             self.sightings.ignoring.untracking.unsearched.insert(directory);
         }
     }
 
-    /// Notes that the entry which is being applied has moved a directory, or changed its ignore file.
+    /// Notes that the entry which is being applied has moved a directory, or changed its ignore file. Entries that a
+    /// start applies again do not count, or a restart would untrack the spared records.
     pub(super) fn note_rule_event(&mut self, directory: FileId) {
         if self.is_live() && self.untracks() && !self.sightings.ignoring.files.is_empty() {
             self.sightings.ignoring.untracking.changed.insert(directory);
@@ -117,8 +122,10 @@ impl Engine {
         let path = self.index.path_of(id)?.unwrap_or_default();
         let rule = rules.certainly_by(&path, record.body == Body::Directory);
         let untracking = &mut self.sightings.ignoring.untracking;
-        // The directory whose move has brought it under the rule goes with its entries.
-        if !rule.is_some_and(|rule| rules.is_converted(&rule)) || untracking.changed.contains(&id) {
+        let may_be_spared = rule.is_some_and(|rule| rules.is_converted(&rule));
+        // A directory whose own move has brought it under a converted rule goes with its entries. And a record that is
+        // queued already stays so.
+        if !may_be_spared || untracking.changed.contains(&id) {
             untracking.found.insert(key);
         } else if !untracking.found.contains(&key) {
             untracking.spared.insert(id);
@@ -126,7 +133,7 @@ impl Engine {
             let mut above = record.parent;
             for depth in (1..key.0.0).rev() {
                 untracking.found.remove(&(Reverse(depth), above));
-                above = self.index.record(above)?.map_or(FileId::ROOT, |it| it.parent);
+                above = self.index.record(above)?.map_or(FileId::ROOT, |record| record.parent);
             }
         }
         Ok(())
@@ -137,11 +144,13 @@ impl Engine {
         let Some(record) = self.index.record(id)? else { return Ok(None) };
         let rules = self.agreed_ignore_rules()?;
         let is_directory = record.body == Body::Directory;
+        // Rules whose bytes are not here yet cover everything, and must take nothing out.
         let path =
-            self.index.path_of(id)?.filter(|it| rules.certainly_by(it, is_directory).is_some());
-        // Only the writer can take those out of the tree.
-        let path = path
-            .filter(|it| self.writers.fence_at(it, pickbox_types::writers::Reach::Tree).is_none());
+            self.index.path_of(id)?.filter(|path| rules.certainly_by(path, is_directory).is_some());
+        // In or above a directory of another writer, only that writer can take records out of the tree.
+        let path = path.filter(|path| {
+            self.writers.fence_at(path, pickbox_types::writers::Reach::Tree).is_none()
+        });
         Ok(path.map(|path| (Reverse(path.names().count()), id)))
     }
 
@@ -158,11 +167,14 @@ impl Engine {
             let mut found = Vec::new();
             let mut spared = Vec::new();
             let has_changed = self.sightings.ignoring.untracking.changed.remove(&top);
-            let changed = self.index.path_of(top)?.filter(|_| has_changed);
+            let top_path = self.index.path_of(top)?;
+            let changed = if has_changed { top_path } else { None };
             self.each_record_below(top, |path, id, record| {
                 let Some(rule) = rules.certainly_by(path, record.body == Body::Directory) else {
                     return;
                 };
+                // A converted rule counts only if this event concerns it: its file is in the changed directory or
+                // above. One further down has neither changed nor got other paths to match.
                 let is_from_above = |changed: &RelPath| {
                     rule.file.split().is_some_and(|(directory, _)| changed.is_within(&directory))
                 };
@@ -175,6 +187,7 @@ impl Engine {
             self.sightings.ignoring.untracking.found.extend(found);
             self.sightings.ignoring.untracking.spared.extend(spared);
         }
+        // Only the head of the queue is checked. That is enough for `has_files_to_untrack` to be right.
         while let Some(first) = self.sightings.ignoring.untracking.found.first().copied()
             && self.untracking_key(first.1)? != Some(first)
         {
@@ -226,10 +239,13 @@ impl Engine {
         Ok(())
     }
 
+    /// Drops the rows of a file that has left the tree, so that it is not deleted from this disk. `last` was its
+    /// record.
     fn untracked(&mut self, touch: &Touched, last: &Record) -> Result<(), Fatal> {
         let Some(id) = self.row_of(touch.id)? else { return Ok(()) };
         let Some(row) = self.row(id)? else { return Ok(()) };
         if let Body::File { size, content } = last.body {
+            // The file stays in the folder and may change, so the history needs a copy.
             self.keep_last_version(&row, content, size);
         }
         let is_in_place = self.file_of(row.parent)? == Some(last.parent) && row.name == last.name;
@@ -240,7 +256,7 @@ impl Engine {
         self.drop_rows_from(id)?;
         let path = touch.path.clone().unwrap_or_default();
         if self.ignored_in_log(&path, last.body == Body::Directory)?.is_none() {
-            // The rule has gone meanwhile, so it is a new file.
+            // The rule has gone meanwhile, so it is a new file, which the watcher has to report again.
             self.ask_examine(row.parent, &row.name)?;
         }
         Ok(())

@@ -1,4 +1,8 @@
 //! The built-in rule for the work files of package managers, and its end for [names that last](super::rpm_names).
+//!
+//! While dpkg or rpm unpacks a package, it makes files such as `NAME.dpkg-new` or `NAME;6779a1f0`, and renames them
+//! later. If those were replicated, hosts that upgrade at once would rename and delete each other's. A user's file may
+//! have a name like rpm's, such as `report;20270104`. So those names are ignored only for a while.
 
 use pickbox_fs::Found;
 use pickbox_types::ignored::work_files::{rpm_digits, work_paths};
@@ -28,7 +32,10 @@ impl Engine {
     ) -> Result<Option<RelPath>, Fatal> {
         let ignoring = &self.sightings.ignoring;
         for work in work_paths(path) {
+            // A line with `!` overrules the built-in rule. Anything above `path` is a directory.
             let is_included = ignoring.here.includes(&work, is_dir || work != *path);
+            // A name that has a row or a record is replicated already. Ignoring it would leave the hosts with different
+            // files.
             if !is_included
                 && !ignoring.rpm_names.has_outlasted(&work)
                 && self.resolve_local(&work)?.is_none()
@@ -40,7 +47,8 @@ impl Engine {
         Ok(None)
     }
 
-    /// Begins the wait for a work file, if it has a name of rpm.
+    /// Begins the wait for a work file, if it has a name of rpm and does not wait yet. The names of dpkg are ignored
+    /// for good.
     pub(super) fn note_work_file(&mut self, path: RelPath) -> Result<(), Fatal> {
         if rpm_digits(path.as_bytes()).is_none()
             || self.sightings.ignoring.rpm_names.is_waiting(&path)
@@ -54,14 +62,14 @@ impl Engine {
         Ok(())
     }
 
-    /// Has the files examined whose names have outlasted any installation.
+    /// Asks the watcher to examine the files whose names have outlasted any installation, so that they are replicated.
     pub(in crate::engine) fn rpm_names_pass(&mut self) -> Result<(), Fatal> {
         let now_ms = self.clock.now_ms;
         if !self.sightings.ignoring.rpm_names.begin_review(now_ms) {
             return Ok(());
         }
         for path in self.sightings.ignoring.rpm_names.take_outlasted() {
-            // From its row on, it is replicated like any file.
+            // The note is needed until the file has a row, which keeps it replicated from then on, or is gone.
             if self.resolve_local(&path)?.is_none() && self.disk.folder.look(&path).may_exist() {
                 self.sightings.ignoring.rpm_names.note_outlasted(path);
             }
@@ -73,17 +81,21 @@ impl Engine {
     }
 
     fn end_wait(&mut self, noted: RelPath, candidate: Candidate) -> Result<(), Fatal> {
+        // A directory above it may have been renamed during the wait.
         let above = candidate.parent.map_or(Ok(None), |id| self.path_of_row(id))?;
         let path = above.zip(noted.split()).map_or(noted, |(above, (_, name))| above.join(&name));
         match self.disk.folder.look(&path) {
             // rpm has renamed it.
             Found::Absent => {}
+            // The next review tries again.
             Found::Unknown(_) => self.sightings.ignoring.rpm_names.wait_for(path, candidate),
+            // Another file has the name, and gets a wait of its own.
             Found::Present(stat) if stat.ino != candidate.ino => self.note_work_file(path)?,
             Found::Present(stat) => {
                 self.sightings.ignoring.rpm_names.note_outlasted(path.clone());
                 self.ask_watch(WatchRequest::Examine(path.clone()));
                 if stat.kind == Kind::Directory {
+                    // Its entries were ignored with it.
                     self.ask_watch(WatchRequest::Rescan(path));
                 }
             }
