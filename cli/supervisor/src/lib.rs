@@ -3,6 +3,16 @@
 //! [`machine`] makes the decisions about a service, so a simulator can run them. [`supervise`] carries them out on a
 //! real host. `pickbox lock` and the hook runner use the same parts: a [`HeldLock`] is renewed in the background, and the
 //! [`guard`] of a [`CommandGroup`] ends its processes by a deadline.
+//!
+//! | module | job |
+//! |---|---|
+//! | `driver` | performs one action of the machine at a time, and reports the result |
+//! | `unit` | finds the systemd units of a service, runs them, and keeps them from starting on a standby |
+//! | `pausing` | pauses the service when the daemon asks for a cut; a further process ends the pause if this one cannot |
+//! | `addresses` | keeps the service's addresses on the writer |
+//! | `checker`, `lookout` | run its check, and try its disk |
+//! | `settings` | reports fingerprints of its settings, on a standby too |
+//! | `stop_order` | makes the daemon's `ExecStop=` wait for supervisors that are being stopped |
 
 pub mod addresses;
 mod background;

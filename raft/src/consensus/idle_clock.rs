@@ -3,7 +3,8 @@
 //! Heartbeats are nearly all that an idle node does. So each node tells the others when it has had nothing else to do
 //! for a while, and when that ends. While all are idle, their clocks slow down, and with them both heartbeats and
 //! election timeouts. The first request on any node ends that on all, so it meets the usual timeouts. Raft's safety
-//! does not depend on clocks: if the nodes disagree, the worst result is an election.
+//! does not depend on clocks: if the nodes disagree, the worst result is an election. A cluster does not rest while a
+//! member is offline or has another version.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

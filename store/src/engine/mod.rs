@@ -9,11 +9,61 @@
 //! - *From the log to the disk*: `inbound` applies an entry, makes the new files in staging and exchanges them with the
 //!   old ones. The watcher reports the exchange, which equals the log.
 //!
-//! The state that all parts share has three owners, which do not know [`Engine`]: `rows` has the rows and their journal,
-//! `pending` the work that is pending for them, and `gates` says which halt stops which activity. The other state of a
-//! part is in its `mod.rs`. The steps are methods of [`Engine`], and `pass` has their order.
+//! The loop in `run` takes events, and then makes a pass over the work that follows from them. `pass` has its five
+//! phases, and the reasons for their order.
 //!
-//! `cuts`, `lag`, `local_attributes` and `mounts` are machines of their own, which do not know it either. Each has one adapter.
+//! # Shared state
+//!
+//! Three types own the state that all parts share. Their fields are private, they do not know [`Engine`], and they have
+//! their own tests.
+//!
+//! | module | owns |
+//! |---|---|
+//! | `rows` | the rows and their journal |
+//! | `pending` | one record for each row with pending work, changed only by named transitions |
+//! | `gates` | the table of which halt stops which activity; `halts` has the conditions |
+//!
+//! # Parts of [`Engine`]
+//!
+//! Each has its state in its `mod.rs`, a `tick` for timed work, and a `deadline` for the next tick.
+//!
+//! | folder | part |
+//! |---|---|
+//! | `sightings` | what the watcher saw; ignore rules |
+//! | `deletions` | files that left their place: renamed, deleted, or too many at once; the brake on mass overwriting |
+//! | `forgetting` | removing forgotten versions from the history, staging and the log |
+//! | `git` | git's index and its tables of refs, when several hosts change them |
+//! | `outbound` | the outbox, proposals, offers of large files |
+//! | `order` | which changes wait for large files and renames, and for how long, on the way out and in |
+//! | `inbound` | committed entries, staging, placing, quarantine |
+//! | `clients` | reads, writes, `flush`, `wait`, `why`, versions |
+//! | `cluster` | what nodes ask each other; levels, comparing digests, pausing |
+//! | `disk` | which folder this is and whether it went back in time, room on the disk, access lists, owners and their correction |
+//! | `databases` | SQLite: side files, when to copy, replacing a database; `store/src/sqlite` makes the copies |
+//! | `writers` | the rule `writer`: putting back other hosts' changes, and keeping databases in step with their files |
+//! | `past` | trees and changes of the exact past; snapshots |
+//! | `keeping` | which contents of the past this node keeps, and which it lacks |
+//! | `scrub` | repair of corrupt files |
+//! | `lifecycle` | start, checkpoint, taking over a state |
+//!
+//! # Machines of their own
+//!
+//! These do not know [`Engine`]. Each has one adapter, which gives it events and a view, and carries out its effects.
+//!
+//! | module | job |
+//! |---|---|
+//! | `cuts` | takes the cuts of a service, in place of sightings and the outbox |
+//! | `lag` | measures how far the data of each service is behind |
+//! | `mounts` | finds the mounts that hide files or show old versions |
+//! | `local_attributes` | finds the attributes that a move of a service would drop |
+//! | `lost_turns` | records the directory of a service that this host has lost in a takeover |
+//!
+//! # Waiting
+//!
+//! A file of the log may wait for a local change. A local change waits for a placing only in the merge of two
+//! directories (`inbound/swaps.rs`), and never for one that is waiting for a change in the outbox.
+//!
+//! The engine's tests and the simulated folder run the checks of `invariants` after every pass.
 
 mod clients;
 mod clock;

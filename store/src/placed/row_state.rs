@@ -5,7 +5,27 @@ use pickbox_types::stat::Kind;
 
 use super::{LocalId, Placed, Seen};
 
-/// What a row stands for. ARCHITECTURE.md has the transitions.
+/// What a row stands for.
+///
+/// | from | when | to |
+/// |---|---|---|
+/// | no row | a user makes the file | `New` |
+/// | no row | the file is placed | `Tracked` |
+/// | `New` | it is committed | `Tracked` |
+/// | `New` | a power outage has left it, or it is outdated | `Superseded` |
+/// | `Tracked` | it is damaged, rejected or put back | `Superseded` |
+/// | `Superseded` | the log's version replaces it | `Tracked` |
+/// | `Tracked` | a user deletes it | `Gone` |
+/// | `Gone` | it is found again | `Tracked` |
+/// | `Gone` | the deletion is committed | `Vacant` |
+/// | `Vacant` | no row is below it | no row |
+/// | `Tracked` | another file needs its name | `Evicted` |
+/// | `Evicted` | its own name is free | `Tracked` |
+/// | `Tracked` | it is replaced or deleted, and perhaps edited | `Displaced` |
+/// | `Displaced` | an edit returns to the folder | `New` |
+/// | `Displaced` | it goes into the history | no row |
+///
+/// A displaced file gets a row of its own, since the former row goes on with the new version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RowState {
     /// The disk has it, and the log does not.
