@@ -34,12 +34,14 @@ pub(in crate::engine) enum Written {
     Maybe,
 }
 
-/// Asks the kernel, by a lease, whether a program has a file open for writing. A file that cannot be opened counts as
-/// having no writer.
+/// Asks the kernel, by a lease, whether a program has a file open for writing.
 pub(super) fn writers(dir: &Dir, name: &Name) -> Writers {
     match dir.open_read(name).map(|file| file.lease()) {
         Ok(Lease::Busy) => Writers::Some,
         Ok(Lease::Unknown) => Writers::Unknown,
+        // A failure that may pass, as when descriptors run out, says nothing about writers.
+        Err(FolderError::Other { .. } | FolderError::Unstable(_)) => Writers::Unknown,
+        // Otherwise the file is gone or is no regular file, or the daemon may never open it, so waiting would not help.
         Ok(Lease::Idle) | Err(_) => Writers::None,
     }
 }
@@ -125,7 +127,22 @@ pub(super) fn evicted(mut row: Placed, kept: Name) -> Placed {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_fs::simulated::FileSystem;
+    use rustix::io::Errno;
+
     use super::*;
+
+    #[test]
+    fn a_file_that_cannot_be_opened_for_the_moment_may_have_a_writer() {
+        let disk = FileSystem::new();
+        disk.make_dir("quarantine").unwrap();
+        let folder = disk.folder("quarantine").unwrap();
+        let name = Name::new("report").unwrap();
+        drop(folder.root().create_new(&name).unwrap());
+        assert_eq!(writers(folder.root(), &name), Writers::None);
+        disk.set_hook(Some(Box::new(|_| Err(Errno::MFILE))));
+        assert_eq!(writers(folder.root(), &name), Writers::Unknown);
+    }
 
     proptest::proptest! {
         #[test]
