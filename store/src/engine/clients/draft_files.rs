@@ -43,8 +43,7 @@ struct Draft {
     /// overwritten.
     is_clone: bool,
     size: u64,
-    /// Bytes written so far, as an estimate of the disk space that it has taken. A range that is written twice counts
-    /// twice.
+    /// Bytes written so far, as an estimate of the disk space that it has taken.
     written: u64,
     used_ms: u64,
 }
@@ -104,8 +103,7 @@ impl Drafts {
         // Each draft counts with its full size, because its holes and shared blocks take space once they are written.
         let needed = sum(|draft| draft.size).saturating_add(more);
         // What the drafts have written is already missing from `free_bytes`, and would otherwise count twice. Rewrites
-        // inflate `written`, so it is capped at the size. A draft with holes can still get too much credit; if the disk
-        // then refuses a write, its client gets `NoSpace` all the same.
+        // inflate `written`, so it is capped at the size.
         let taken = sum(|draft| draft.written.min(draft.size));
         fits(needed, free_bytes.saturating_add(taken))
     }
@@ -164,6 +162,10 @@ impl Drafts {
         if !data.is_empty() {
             draft.size = draft.size.max(offset + length_of(data));
             draft.written = draft.written.saturating_add(length_of(data));
+            // A range that is written again takes no more space. In a draft with holes, the size does not cap that.
+            if let Some(allocated) = draft.file.sparse_bytes() {
+                draft.written = draft.written.min(allocated);
+            }
         }
         Ok(draft.size)
     }
@@ -250,4 +252,30 @@ impl Drafts {
 
 pub(super) fn length_of(data: &[u8]) -> u64 {
     u64::try_from(data.len()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use pickbox_fs::Folder;
+
+    use super::*;
+    use crate::contents::staging::LEFT_BYTES;
+
+    #[test]
+    fn rewriting_one_range_does_not_make_the_holes_of_a_draft_count_as_written() {
+        const MIB: u64 = 1 << 20;
+        let home = tempfile::tempdir().unwrap();
+        let folder = Folder::open(home.path()).unwrap();
+        let name = Name::new("draft").unwrap();
+        let file = folder.root().create_new(&name).unwrap();
+        let mut drafts = Drafts::default();
+        let id = drafts.next_id();
+        drafts.insert(id, name, file, 0);
+        drafts.write(id, 32 * MIB, b"end", 0).unwrap();
+        for _ in 0..32 {
+            drafts.write(id, 0, &vec![1; 1 << 20], 0).unwrap();
+        }
+        assert!(!drafts.has_room_for(0, LEFT_BYTES + 16 * MIB));
+        assert!(drafts.has_room_for(0, LEFT_BYTES + 40 * MIB));
+    }
 }
