@@ -16,13 +16,14 @@ use crate::installed::mark::adviser_of;
 use crate::text::subject;
 
 /// Modules with the names that the log shows for them, on which users' filters depend. The first match counts.
-const TARGETS: [(&str, &str); 6] = [
+const TARGETS: [(&str, &str); 7] = [
     ("pickbox_daemon::mirror_server", "pickbox_cli::daemon::mirrors"),
     ("pickbox_daemon", "pickbox_cli::daemon"),
     ("pickbox_base::notify", "pickbox_cli::daemon::notify"),
     ("pickbox_base::private_directory", "pickbox_cli::daemon::state_guard"),
     ("pickbox_base::threads", "pickbox_cli::daemon::threads"),
     ("pickbox_mirror", "pickbox_cli::commands::mirror"),
+    ("pickbox_checkout", "pickbox_copies"),
 ];
 
 /// Starts logging at this level for the process of a folder, which becomes the [`subject`] of its other messages too.
@@ -118,6 +119,7 @@ mod tests {
         for (target, shown) in [
             ("pickbox_daemon", "pickbox_cli::daemon"),
             ("pickbox_daemon::mirror_server::service", "pickbox_cli::daemon::mirrors::service"),
+            ("pickbox_checkout::directory", "pickbox_copies::directory"),
             ("pickbox_mirror::uplink", "pickbox_cli::commands::mirror::uplink"),
             ("audit", "audit"),
         ] {
