@@ -253,7 +253,7 @@ pub enum HoldState {
 /// The hold to which a vanished file belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HoldNote {
-    /// The number of the hold on this node, from 1. Numbers are used again once no hold is open.
+    /// The number of the hold on this node, from 1. That of a decided hold is not used again.
     pub number: u32,
     /// When the hold began, by the wall clock in milliseconds since 1970; for people.
     pub since_ms: u64,
