@@ -18,6 +18,7 @@ use pickbox_admin::serving::Unservable;
 use pickbox_base::exit::CliError;
 use pickbox_base::text::duration::seconds;
 use pickbox_base::text::output::{is_watched, say};
+use pickbox_client::ask::fetch_status;
 use pickbox_client::barrier::{Barrier, TIMEOUT_MAX, TIMEOUT_MIN, is_about_files};
 use pickbox_client::{NodeClient, Session, SharedFlags, StatusPoll, failed};
 use pickbox_raft_core::ids::Index;
@@ -224,6 +225,11 @@ impl JobFolder<'_> {
 
     /// The files of this host's holds, or the directory that has them all if they are many.
     fn held_paths(&self) -> Vec<String> {
+        // The account of a service may not list holds, so asking would put a refusal into the log for each of its jobs.
+        let report = fetch_status(self.session.target());
+        if report.is_ok_and(|report| report.pending_parts.held == 0) {
+            return Vec::new();
+        }
         let holds = own_holds(self.session).unwrap_or_default();
         let paths = |hold: &HoldReport| {
             let files: Vec<_> =
