@@ -4,8 +4,8 @@
 //! Before it can go, each of them is *merged*: it gets a new patch from an earlier version that stays. A merged patch
 //! is durable before those that it replaces go, so a crash loses no version.
 //!
-//! Other threads use the store meanwhile, and its lock is not held during I/O. So each step checks again what the plan
-//! assumed. A version is *broken* if a patch in its chain is damaged or missing.
+//! Other threads use the store meanwhile, and its lock is not held while a patch is read or written. So each step checks
+//! again what the plan assumed. A version is *broken* if a patch in its chain is damaged or missing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

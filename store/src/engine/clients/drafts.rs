@@ -129,8 +129,6 @@ impl Engine {
             }
         };
         fill.answer(answer);
-        // No other reader needs the version. While its file is open it keeps its disk space, which the next drafts may
-        // need.
         if !self.is_wanted_in_staging(range.content) {
             // An open file keeps its blocks, which the next drafts may need.
             self.forget_open(range.content);

@@ -358,11 +358,9 @@ impl Engine {
                 return Ok(Mover::MovedBack);
             }
         }
-        // Each hard link is replicated as a file of its own. No event tells the first name of the second, so the
-        // watcher is asked to look there: it must learn that it has to check that name now and then.
+        // Each hard link is replicated as a file of its own (trap T16). No event tells the first name of the second, so
+        // the watcher is asked to look there: it must learn that it has to check that name now and then.
         if still_there {
-            // A second name of one inode is a file of its own here (trap T16). No event tells the first name of the
-            // second: the watcher must learn that it has to look at it now and then.
             self.ask_examine(row.parent, &row.name)?;
             return Ok(Mover::Nobody);
         }
