@@ -22,6 +22,7 @@
 //! Getting the bytes:
 //! - `incoming`: small contents from the log, until they are placed.
 //! - `spool`: scratch files for those that do not fit into memory.
+//! - `repeated`: small contents that several waiting files have in common.
 //! - [`stage`]: makes the new file in staging.
 //! - [`staged`]: a file in staging, and the names there.
 //! - `lost_contents`: ends the wait for a content that no member has any more.
@@ -74,6 +75,7 @@ mod patched;
 mod place;
 mod quarantine;
 mod relocate;
+mod repeated;
 mod returning;
 mod spool;
 pub(super) mod stage;
@@ -101,6 +103,7 @@ use self::landed_rows::LandedRows;
 use self::open_swaps::Swaps;
 use self::outdated::Outdated;
 use self::patch_writes::PatchWrites;
+use self::repeated::RepeatedContents;
 use self::stuck::Stuck;
 use self::unplaced::Unplaced;
 use crate::engine::outbound::in_flight::Flight;
@@ -113,6 +116,7 @@ pub(super) struct Inbound {
     pub(super) outdated: Outdated,
     pub(super) stuck: Stuck,
     pub(super) incoming: Incoming,
+    pub(super) repeated: RepeatedContents,
 
     /// The last row in quarantine that was swept; the next sweep goes on behind it.
     swept: LocalId,

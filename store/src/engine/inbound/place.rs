@@ -83,13 +83,17 @@ impl Engine {
     }
 
     /// Places the files that waited for this small content, which a peer has sent. Files beyond the bounds of a pass
-    /// and of memory fetch it again.
+    /// and of memory get no copy of their own, and share one.
     pub(in crate::engine) fn bytes_came(
         &mut self,
         content: ContentId,
         bytes: &[u8],
     ) -> Result<(), Fatal> {
-        for id in self.inbound.stuck.waiting_for(content).into_iter().take(PLACED_PER_PASS_MAX) {
+        let waiting = self.inbound.stuck.waiting_for(content);
+        if waiting.len() > 1 {
+            self.inbound.repeated.insert(content, bytes.to_vec());
+        }
+        for id in waiting.into_iter().take(PLACED_PER_PASS_MAX) {
             // A file that changed while it waited may have its newer content in memory, which these bytes would
             // replace.
             if self.inbound.incoming.has_room_for(bytes)
@@ -107,7 +111,8 @@ impl Engine {
         if !self.may(Activity::Place) {
             return Ok(());
         }
-        for id in self.inbound.stuck.waiting_for(content) {
+        // Placing thousands of equal files at once would keep clients and locks waiting. The ticks go on with the rest.
+        for id in self.inbound.stuck.waiting_for(content).into_iter().take(PLACED_PER_PASS_MAX) {
             if self.lacks_space_for(id)? {
                 return Ok(());
             }

@@ -343,6 +343,12 @@ impl Engine {
         if content.is_tree() && !self.look_in_staging(content).surely_exists() {
             self.stage_patched(id, record, content, size)?;
         }
+        // An equal file has taken the copy in staging. While that is there it goes first, so that it is not left over.
+        if let Some(bytes) = self.inbound.repeated.get(content)
+            && !self.look_in_staging(content).surely_exists()
+        {
+            return self.write_staged(name, NewFile { bytes, properties, xattrs });
+        }
         // The size is checked because a power outage may have left a staged file empty.
         if self.look_in_staging(content).is_surely(|stat| stat.size == size) {
             let synced = self.sync_old_version(&whole, record, size).map_err(WaitReason::Blocked);
@@ -359,6 +365,17 @@ impl Engine {
         let form = if has_room { FetchForm::StagedOrBytes } else { FetchForm::Staged };
         self.fetch_as(content, size, vec![record.author], form);
         Err(WaitReason::Content(content))
+    }
+
+    /// Keeps a small content that has arrived in staging in memory too, if several files wait for it.
+    pub(in crate::engine) fn share_staged(&mut self, content: ContentId) {
+        if self.inbound.stuck.waiting_for(content).len() > 1
+            && let Ok((_, Some(bytes))) =
+                self.disk.staging.read_small(&whole_name(content), INLINE_BYTES_MAX)
+            && content.names(&bytes)
+        {
+            self.inbound.repeated.insert(content, bytes);
+        }
     }
 
     /// Syncs a received content if its version is older than the last checkpoint, as in a repair. The check after a

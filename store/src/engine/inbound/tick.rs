@@ -4,6 +4,7 @@
 //! Quarantine is the directory beside the folder where replaced files wait until it is known whether they are edits.
 
 use crate::engine::fatal::Fatal;
+use crate::engine::inbound::repeated::RepeatedContents;
 use crate::engine::state::Engine;
 
 impl Engine {
@@ -14,6 +15,10 @@ impl Engine {
         // retry.
         self.look_out_of_sight()?;
         self.retry_stuck()?;
+        // The cache is of use only while files wait. It must not keep the bytes of a file that is forgotten later.
+        if self.inbound.stuck.is_empty() && self.inbound.unplaced.is_empty() {
+            self.inbound.repeated = RepeatedContents::default();
+        }
         // A file would wait for ever for a content that no member has.
         self.search_contents()?;
         // The sweep visits only rows, so files in quarantine that have lost theirs get new ones first.

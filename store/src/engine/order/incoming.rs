@@ -235,6 +235,7 @@ impl Engine {
         let Body::File { content, size } = record.body else { return Ok(false) };
         let is_here = size == 0
             || self.inbound.incoming.has(id, content)
+            || self.inbound.repeated.get(content).is_some()
             || self.is_placed(id, content)?
             || self.look_in_staging(content).surely_exists();
         Ok(!is_here)

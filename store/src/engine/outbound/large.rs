@@ -64,6 +64,7 @@ impl Engine {
                 self.read_content_came(content)?;
                 self.repair_version(content)?;
                 self.repair_with(content)?;
+                self.share_staged(content);
                 self.content_came(content)?;
                 self.pinned_content_came(content)?;
                 self.old_version_came(content)?;

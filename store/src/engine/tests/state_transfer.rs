@@ -535,3 +535,29 @@ fn a_state_that_was_sent_makes_room_for_the_next_node() {
         assert!(pages > 0, "node {at} gets no page");
     }
 }
+
+/// A site's thumbnails once took a new host minutes: each file fetched the content that the one before had taken.
+#[test]
+fn equal_small_files_share_one_fetch() {
+    for is_memory_full in [false, true] {
+        let mut fleet = Fleet::new(2);
+        fleet.kill(1);
+        for number in 0..300 {
+            fleet.hosts[0].write(&format!("thumbnail {number}"), "equal");
+        }
+        fleet.look(0);
+        fleet.settle_others(1);
+        fleet.start(1);
+        if is_memory_full {
+            // The content then comes as a file in staging, and not as bytes.
+            fleet.hosts[1].engine().inbound.incoming.total = (8 << 20) - 1;
+        }
+        fleet.need_state(1, 0);
+        fleet.converge();
+        assert_eq!(fleet.hosts[1].tree().len(), 300);
+        let fetches = fleet.told.iter().filter(|(host, command)| {
+            *host == 1 && matches!(command, ContentCommand::Fetch { .. })
+        });
+        assert_eq!(fetches.count(), 1, "is_memory_full={is_memory_full}");
+    }
+}
