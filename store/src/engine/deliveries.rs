@@ -41,6 +41,7 @@ impl Deliveries {
             bytes <= APPLY_BYTES_MAX
         });
         // An entry that exceeds the limit by itself goes alone, or it would never be applied.
+        // `min` is for an empty delivery, on which `drain` would panic otherwise.
         let count = fitting.count().max(1).min(self.rest.len());
         Some(Delivery::Entries(self.rest.drain(..count).collect()))
     }

@@ -128,6 +128,7 @@ impl Halt {
             Self::Outvoted => &[Propose, Weigh, Place, Write, Barrier, Flush, Scrub, Vouch],
             // Nothing goes from the folder into the log or back. `wait` and `flush` are not refused, so that a script
             // that waits goes on when the pause ends.
+            // `Vouch` stays allowed, since what the node has placed so far is still true.
             Self::Paused => &[Propose, Weigh, Place, Write, Scrub],
             // The node gets no further entries. Those that it has are valid, and may still be placed.
             Self::StateRefused => &[Commit, Scrub],
@@ -137,6 +138,7 @@ impl Halt {
                 &[Propose, Weigh, Place, Scrub, Vouch]
             }
             // Placing would fetch files that the folder already has, and that the scan has yet to find.
+            // Nor can the node vouch for the folder before it has seen what is in it.
             Self::AdoptionScan => &[Weigh, Place, Scrub, Vouch],
             // Single changes can go both ways already. Only judgements about the whole folder need the end of the scan.
             Self::Scanning => &[Weigh, Scrub],
@@ -197,6 +199,8 @@ impl Halt {
             Self::NoSpace | Self::OnReserve => Some(ProblemKind::DiskFull),
             Self::OldVersion => Some(ProblemKind::OldVersion),
             Self::Paused => Some(ProblemKind::Paused),
+            // `Outvoted` has the alarm about digests. `StateRefused` counts as a blocked change instead. The rest
+            // normally end by themselves.
             _ => None,
         }
     }
@@ -205,6 +209,7 @@ impl Halt {
     /// could report 0 pending changes, and pass for up to date. [`Self::ExistingFiles`] needs no such count, since the
     /// differing files are pending themselves.
     pub(super) fn counts_as_blocked(self) -> bool {
+        // Of the others, a pause is wanted and has its alarm, and the rest normally end by themselves.
         matches!(
             self,
             Self::FolderGone

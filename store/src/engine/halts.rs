@@ -15,6 +15,9 @@ impl Engine {
         // A node that joins with files in its folder, and without `--merge` or `--discard-local`, first compares them
         // with the log (`ComparingFiles`). As soon as one differs, an operator has to decide (`ExistingFiles`).
         let is_asking = self.awaits_adoption_decision();
+        // `is_asking` ends with the operator's flag, or with a comparison that found no difference. Without it, every
+        // node would stay halted. `has_existing_files` only chooses between the two halts: the first fails waiting
+        // clients at once and raises an alarm, which would be wrong for a comparison that may still end by itself.
         let has_existing_files = self.pending.awaiting_operator_count() > 0;
         Gates::new(|halt| match halt {
             Halt::FolderGone => self.disk.standing == Standing::Gone,

@@ -171,6 +171,7 @@ impl Engine {
         for (id, _) in self.tables()?.page(None, CHECKED_MAX)? {
             let Some(row) = self.row(id)? else { continue };
             // If a directory above has left its place and is not marked as missing, nothing will decide about this row.
+            // A row without `seen` is known to be gone, so it needs no such decision.
             if let Some(lost) = self.abandoned_by(&row)?
                 && row.seen.is_some()
             {
@@ -240,6 +241,7 @@ impl Engine {
         {
             return Ok(Some("a flush passes it, and no person is asked to act"));
         }
+        // Only an offer brings a content to a majority, so without one the row would wait for ever.
         if awaits_content && !self.pending.is_offered(id) {
             return Ok(Some("it waits for a transfer that does not exist"));
         }
@@ -266,6 +268,7 @@ impl Engine {
         let is_unplaced =
             row.base.as_ref().is_some_and(|base| self.inbound.unplaced.since_of(base.id).is_some());
         // Only pending work takes a file out of quarantine, so none of the exemptions below applies to it.
+        // A file that is queued to be placed leaves by that, so it needs no reason of its own.
         if row.parent == LocalId::QUARANTINE && !is_unplaced && self.pending.reason(id).is_none() {
             return Ok(Some("to leave quarantine".to_owned()));
         }
@@ -276,6 +279,7 @@ impl Engine {
         // The first scan may have failed to reach the row, and `status` then lists a path as left out. A row without a
         // path is below a directory in quarantine, which is listed when it returns.
         let is_unreached = !self.sightings.left_out.is_empty() || self.path_of_row(id)?.is_none();
+        // A file that is queued to be placed, or a row with a reason to wait, is not forgotten.
         if is_exempt || is_unreached || is_unplaced || self.pending.reason(id).is_some() {
             return Ok(None);
         }

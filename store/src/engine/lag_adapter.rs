@@ -36,7 +36,8 @@ impl Engine {
         let mut services = Vec::new();
         for (directory, writer) in self.index.rules().writers() {
             let record = self.index.services().at(&directory);
-            // A rule `writer` alone, with neither a lock nor a record of a service, is no service.
+            // A rule `writer` alone, with neither a lock nor a record of a service, is no service: no host takes it
+            // over, so there is no loss to measure. Either is enough, since an older supervisor makes no record.
             if writer.lock.is_some() || record.is_some() {
                 let turn = record.and_then(|record| record.turns.last());
                 let began_ms = || turn.map_or_else(|| self.wall_now_ms(), |turn| turn.began_ms);
@@ -108,6 +109,8 @@ impl LagView for Engine {
             // Under `open=skip`, the look at an open lock file never ends. An empty file has no data to lose, and must
             // not count as a lag that grows for ever.
             Some(Wait::Look { .. }) => self.seen_stat(id)?.is_none_or(|stat| stat.size > 0),
+            // `is_unsettled`: the row has pending work for a change that the log may lack. A row whose snapshot is no
+            // longer on offer (`has_ended`) may have none and yet be unsent; its lag would vanish.
             _ => self.pending.is_unsettled(id) || snapshots.has_ended(id),
         };
         // A snapshot is a copy of a file that keeps changing, which is offered in its place.
@@ -132,6 +135,8 @@ impl LagView for Engine {
     }
 
     fn knows_all_lacking(&self) -> bool {
+        // The files that the folder lacks are found when the start has replayed the log. After a power outage, the
+        // first scan finds more: those that were placed, and lost.
         self.is_live() && !self.is_recovering()
     }
 
@@ -162,6 +167,7 @@ impl LagView for Engine {
         let since_ms = self.clock.now_ms.saturating_sub(REPORT_VALID_MS);
         let mut all =
             self.cluster.peer_statuses.heard_since(since_ms).flat_map(|status| &status.services);
+        // Standbys report on the service too, but do not know when its changes were made.
         all.find(|report| report.writer.is_some() && report.directory == *directory)
     }
 }

@@ -57,6 +57,7 @@ impl Engine {
         let rules = self.index.rules();
         // The finding of a service that has moved away stays while the service exists, as a record of what was dropped.
         // Not so for the turns that a start replays: those were searched by the run that had them.
+        // Without `is_live`, a long-past turn would be searched again, in files that another writer has made.
         let stays =
             |directory: &RelPath| is_live && rules.writers().any(|(path, _)| path == *directory);
         self.service_attributes.search.follow(&own, stays);
@@ -84,6 +85,8 @@ impl Engine {
     ) {
         if self.service_attributes.search.is_searching() {
             let path = dir.path().join(name);
+            // An attribute whose loss a rule accepts would raise a problem that the admin has already settled.
+            // `is_empty` only saves the look at the rules.
             let counts = !unreplicated.is_empty() && !self.may_drop_attributes(&path, kind);
             let names = unreplicated.iter().map(Vec::as_slice).filter(|_| counts);
             self.service_attributes.search.read(&path, names);
@@ -110,6 +113,8 @@ impl Engine {
             touch.path.iter().chain(&touch.from).for_each(|path| search.changed(path));
             // A rename is no reason for the engine to read attributes, least of all below a directory, so the new path
             // is walked. Only a cut has read all that it renames.
+            // `from` is set only for a rename. In a service with cuts (`covers`), the walk would just repeat those
+            // reads.
             if let (Some(_), Some(path)) = (&touch.from, &touch.path)
                 && !self.cuts.covers(path)
             {
@@ -156,6 +161,8 @@ impl Engine {
     /// Whether the search may go on. The walk needs the rows of the first scan, and must not lengthen the pause of a
     /// service for a cut.
     fn may_search_attributes(&self) -> bool {
+        // `has_scanned` implies `is_live`. An earlier walk would miss the files that have no rows yet, count as
+        // complete, and take their attributes out of the log's finding.
         self.is_live() && self.has_scanned() && !self.cuts.is_pausing()
     }
 
@@ -193,6 +200,8 @@ impl Engine {
     /// Whether the finding of a service belongs in the log, where it is a problem. It does not if the service is
     /// removed, accepts the loss by a rule, or keeps the behaviour of a former version.
     fn logs_attributes_of(&self, directory: &RelPath) -> bool {
+        // `reports_attributes` is false for the rule and for the former version's `defaults`. There, a report would
+        // raise a problem that the admin has accepted, or one that a mere upgrade has caused.
         self.index.rules().reports_attributes(directory, self.index.level())
             && self
                 .index
@@ -205,6 +214,7 @@ impl Engine {
     pub(super) fn attribute_notices(&self) -> impl Iterator<Item = String> {
         let findings = self.service_attributes.search.findings();
         let unreported = findings.filter(|(directory, _)| {
+            // A finding in the log is shown as a problem already, and one that a rule accepts needs no mention.
             !self.logs_attributes_of(directory)
                 && !self.index.rules().drops_all_attributes(directory)
         });
@@ -245,6 +255,7 @@ impl AttributeView for Engine {
         let found = if found.kept.xattrs.is_empty() { found } else { self.with_lists(found) };
         let mut names = found.unreplicated();
         // A rule accepts the loss, or the file is ignored and does not move at all.
+        // In both cases the admin would be warned of a loss that needs no action. `is_empty` only saves the two checks.
         if !names.is_empty()
             && (self.may_drop_attributes(path, stat.kind)
                 || self.ignored_here(path, stat.kind == Kind::Directory)?.is_some())

@@ -22,6 +22,8 @@ impl EntryView for Engine {
     fn facts(&mut self, path: &RelPath, stat: &Stat) -> Result<Option<EntryFacts>, Fatal> {
         let row = self.rows().at_path(path)?.map(|(_, row)| row);
         let seen = row.as_ref().and_then(|row| row.seen.as_ref());
+        // `logged` lets the record name a content instead of keeping the file. If the file has changed since its row
+        // was written, that would drop the very writes that the record is for.
         if let Some(seen) = seen.filter(|seen| is_unchanged(seen, stat)) {
             let base = row.as_ref().and_then(|row| row.base.as_ref());
             // The cluster has the content only if it is the row's base. A superseded base merely copies the disk, and
@@ -59,6 +61,7 @@ impl Engine {
         let node = self.writer_name().to_owned();
         let lost = self.lost_turns.follow(&node, self.index.services(), self.index.rules());
         // A folder that is new to this node is not the one in which the service ran.
+        // Its record would offer other files as the service's lost writes.
         if self.lifecycle.adoption.is_some() {
             return Ok(());
         }
@@ -102,8 +105,11 @@ impl Engine {
     /// Removes old records, unless a problem still asks the admin to decide. It needs no deadline: the locks of a service
     /// cause ticks all the time.
     pub(super) fn lost_turns_tick(&mut self) {
+        // `takes_search` holds once an hour, since the rest reads the disk.
         if self.lost_turns.takes_search(self.clock.now_ms)
             && let Ok(Some(records)) = self.turn_shelf()
+            // That alarm lasts until the admin has dealt with the files that were set aside. It advises `export
+            // --lost`, which would fail without the record.
             && self.set_aside_alarm().is_none()
             && let Err(error) = records.expire(self.wall_now_ms())
         {
@@ -117,6 +123,7 @@ impl Engine {
             let mut turns = self.recorded_turns()?;
             turns.retain(|turn| turn.directory == request.directory);
             let set_aside = self.review_sets(request)?;
+            // A record may be the only copy of the lost writes, so a mere listing must leave it.
             if let (LostAction::Discard, Some(records)) = (request.action, self.turn_shelf()?) {
                 turns.iter().try_for_each(|turn| records.remove(turn))?;
             }

@@ -2,7 +2,8 @@
 //!
 //! All inputs are values ([`ports::Event`]): committed entries, sightings of the watcher, events of the content worker,
 //! requests of clients, and the time. The outputs are values too ([`ports::Outgoing`]). Only the folder is changed
-//! directly.
+//! directly, because each step there depends on the result of the system call before it. Tests can still run without a
+//! real disk, since `store/fs` simulates one.
 //!
 //! - *From the disk to the log*: `sightings` updates the row of a changed file. If it is newer than the log, it waits
 //!   in the outbox, and `outbound` proposes it. When the entry is applied, `inbound` links the row to the new version.
@@ -60,8 +61,15 @@
 //!
 //! # Waiting
 //!
-//! A file of the log may wait for a local change. A local change waits for a placing only in the merge of two
-//! directories (`inbound/swaps.rs`), and never for one that is waiting for a change in the outbox.
+//! A file of the log may wait for a local change, since placing it could overwrite that change. So a local change does
+//! not wait for a placing: the two could wait for each other for ever.
+//!
+//! The one exception is the merge of two directories (`inbound/swaps.rs`). A program here has made a directory at a
+//! name to which the log has renamed another one. Sending the new directory would achieve nothing: the log would answer
+//! that it is the renamed one, which has a row already, so it would stay new and be sent again and again. It therefore
+//! waits until placing has brought the renamed directory to the name, and moved the new one's entries into it. If that
+//! placing waits for a blocked change in the outbox, which may need the new directory, the wait could close a cycle.
+//! Then the new directory does not wait, and is sent as a conflict copy.
 //!
 //! The engine's tests and the simulated folder run the checks of `invariants` after every pass.
 

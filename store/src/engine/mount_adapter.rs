@@ -51,6 +51,7 @@ impl Engine {
         self.poll_mounts();
         // A save goes to quarantine. During the start or the scan after a power outage, it would be judged there by a
         // log or by rows that are not complete yet.
+        // Nothing is lost by waiting: both lists keep their items until they are taken.
         if self.is_live() && !self.is_recovering() {
             for content in self.mounts.saves.take_unchecked() {
                 self.fetch_overwritten(content)?;
@@ -82,6 +83,7 @@ impl Engine {
             // Files that could not be placed beneath the mount are tried again at once, so that a `sync` that follows
             // the unmount is not told of the refusals from before it.
             let stuck = &self.inbound.stuck;
+            // Refusals at other paths have other causes, and keep their own time for the next attempt.
             for &id in stuck.blocked() {
                 if stuck.refused_at(id).is_some_and(|path| path.is_within(&point)) {
                     self.inbound.unplaced.insert(id);
@@ -165,6 +167,8 @@ impl Engine {
         }
         if let Some(row) = row {
             for (name, id) in self.tables()?.children(row, None, ENTRIES_MAX)? {
+                // A row without `seen` stands for a file that is gone, and must not make an empty directory look
+                // filled.
                 if self.seen_stat(id)?.is_some() {
                     entries.push((name, self.is_directory(id)?));
                 }
@@ -250,6 +254,7 @@ impl Engine {
 
     /// Fetches an overwritten version from another host, as if it had been found corrupt, unless the history has it.
     fn fetch_overwritten(&mut self, content: ContentId) -> Result<(), Fatal> {
+        // An earlier run may have fetched it already. It would then be treated as corrupt for no reason.
         if self.disk.history.has(content) {
             return Ok(());
         }

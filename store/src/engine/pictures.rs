@@ -25,6 +25,8 @@ impl Engine {
         // The search for records without a row reads all records, so it is skipped if counting proves that there are
         // none: every row equals a record, no two rows stand for one file, and there are as many rows as records.
         let records = self.index.record_count()?;
+        // A file without a row has nothing else that would queue it, so it would never be placed. The counts alone
+        // prove nothing if a row differs: it may stand for a deleted file, and make up for a record without a row.
         if !rows.is_empty() || self.tables()?.row_and_file_counts()? != (records, records) {
             self.queue_files_without_row()?;
         }
@@ -67,6 +69,7 @@ impl Engine {
         // - Staging has contents that were kept in case an outage lost their files. They go when a file proves sound.
         // - The files that were in the folder before the node joined are still being *adopted*, that is, matched with
         //   the log.
+        // `outage` is set until the recovery is complete, and `suspects` are the files that it has yet to judge.
         let may_be_damaged = self.lifecycle.outage.is_some() || !self.lifecycle.suspects.is_empty();
         if may_be_damaged || self.inbound.incoming.has_doubts() || self.lifecycle.adoption.is_some()
         {
@@ -110,6 +113,8 @@ impl Engine {
         // reads it anyway. After a state transfer that scan may be over, and then the row is settled here.
         let is_new = row.base.is_none() && row.parent != LocalId::QUARANTINE;
         let is_unread = row.seen.as_ref().is_some_and(|seen| seen.body.is_none());
+        // Settling it earlier would act on what the former run saw, and be done again after the scan. But the scan
+        // never looks into the quarantine, so a new row there has to be settled here.
         let is_for_scan = is_new || is_unread;
         if !is_for_scan || self.has_scanned() {
             self.settle(id)?;

@@ -31,6 +31,8 @@ impl Engine {
         let row = kept.as_ref().unwrap_or(row);
         // Changes leave in the order in which they were made. A queued file that is edited again goes to the end of the
         // outbox, or its new state would overtake the changes of other files in between.
+        // Only a row that is queued or in flight (`is_ahead`) has a place in that order. Without `is_edited`, a mere
+        // second look would cost it that place, and later changes would overtake it.
         if self.pending.is_ahead(id)
             && self.tables()?.shared(id)?.is_some_and(|old| is_edited(&old, row))
         {
@@ -38,6 +40,8 @@ impl Engine {
         }
         let file = row.base.as_ref().map(|base| base.id);
         let was = self.write_row(id, Some(row))?;
+        // If the row has stopped standing for a file of the log, nothing else would bring that file to this disk. One
+        // that keeps its row is left alone, or each write of a row would queue a placing.
         self.unplace(was.filter(|was| Some(*was) != file));
         Ok(())
     }
@@ -54,6 +58,7 @@ impl Engine {
 
         let row = row.filter(|row| is_there(row));
         let has_stayed = row.is_some_and(|row| (row.parent, &row.name) == (old.parent, &old.name));
+        // Only a directory that was on the disk has paths below it, and they stay valid if it has not moved.
         if !is_there(old) || has_stayed {
             return Ok(());
         }
@@ -116,6 +121,7 @@ impl Engine {
         if let Some(other) = deprived {
             // This row took the name of another one. That row's file was moved or deleted, so it counts as missing
             // until it turns up elsewhere or its deletion is sent.
+            // Marking it again would restart the wait for that, and delay the deletion.
             if !self.pending.is_missing(other) {
                 self.mark_missing(other);
             }
@@ -151,6 +157,7 @@ impl Engine {
             self.note_zone_crossing(former, row)?;
             // A directory that is moved or made readable waits for the deletions below it, so that no host shows the
             // deleted files. A new directory has no base that would reveal such a change, so it is noted here.
+            // `exposes` leaves out all other changes, which would otherwise wait for those deletions needlessly.
             if row.base.is_none() && exposes(former, row) {
                 self.pending.expose(id);
             }
@@ -236,6 +243,8 @@ impl Engine {
                 above.is_some_and(|above| above.seen.is_none() && above.base.is_none());
             // If the directory's creation is in flight, its row is about to get a base. It is needed then, to
             // propose the directory's deletion.
+            // A directory with `seen` is still on the disk. One with a base is still in the log, and without its row
+            // the deletion would never be sent.
             if !is_placeholder || self.pending.is_in_flight(old.parent) {
                 return Ok(());
             }

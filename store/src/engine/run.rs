@@ -92,6 +92,9 @@ impl Engine {
             self.pass_sending(|engine| engine.send_outgoing(channels))?;
             self.send_outgoing(channels)?;
             // Sending a file's content to a client needs no space, so a stalled node goes on with that at full speed.
+            // Otherwise it rests, since the work and the events that it leaves undone would make it spin. Any other
+            // node sleeps only if nothing is left for which no channel would wake it: what follows from the events just
+            // `taken`, unfinished jobs, and events that were received but not handled yet (`has_rest`).
             if self.is_stalled() && !self.has_readers_to_serve() {
                 Self::rest(channels);
             } else if !(taken || self.has_work() || deliveries.has_rest() || contents.has_rest()) {
@@ -115,6 +118,9 @@ impl Engine {
         // Under a halt these files stay unplaced, and counting them as work would make the loop spin.
         let has_to_place = !self.inbound.unplaced.is_empty() && self.may(Activity::Place);
         has_to_place
+            // Each of these jobs does a bounded share in a pass, and no event announces the next share. If one were
+            // missing here, the engine would sleep between its shares, while a client, a peer or a paused service
+            // waits.
             || self.cuts.has_work()
             || self.has_owners_to_correct()
             || self.has_pages_to_send()
@@ -187,6 +193,8 @@ impl Engine {
             // entries would outgrow the memory.
             let has_had_turn = self.inbound.tried_count() >= tried_max || self.has_backlog();
             // Entries that are not taken are not lost: the log keeps them.
+            // `has_to_stall` asks the disk before each delivery, since the last one may have filled it, and a failed
+            // write to the index ends the node.
             if was_stalled || self.has_to_stall() || has_had_turn {
                 break;
             }
@@ -209,6 +217,7 @@ impl Engine {
         let receive = || channels.contents.try_recv().ok();
         // Without space, only those events are taken that write nothing. The node has to go on answering other hosts,
         // or it would seem to hang. They bring no work, so they do not count as taken.
+        // `is_stalled` covers a disk that has filled up during this turn.
         if was_stalled || self.is_stalled() {
             for event in from_fn(|| contents.next_without_space(receive)).take(EVENTS_PER_PASS) {
                 self.event(Event::Content(event))?;
@@ -250,7 +259,9 @@ impl Engine {
     /// behind a burst elsewhere.
     fn reads_sightings(&self) -> bool {
         self.takes_sightings()
+            // `is_live` is only defensive: the focus becomes exclusive only after the replay.
             || (self.is_live()
+                // Without that focus, the sightings of all other files would overfill the outbox.
                 && self.order.services.is_focus_exclusive()
                 && self.pending.queued_count() < 2 * OUTBOX_MAX)
     }
@@ -264,6 +275,7 @@ impl Engine {
         // The change of a service is sent during such a pause too, so in a folder with services it has to be read.
         let is_paced = pace.waits(self.clock.now_ms) && self.order.services.zones().is_empty();
         let next_has_to_wait = self.pending.in_flight_count() > 0 || is_paced;
+        // A proposal that can leave now makes room at once, so holding sightings back would only delay them.
         if !next_has_to_wait {
             return false;
         }

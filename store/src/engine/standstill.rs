@@ -58,6 +58,7 @@ impl Standstill {
             // back by a sweep to where the watcher can look.
             let awaits_look =
                 matches!(item, PendingItem::Row(id) if engine.pending.awaits_look(id));
+            // Both waits end by themselves, so following them further would report a circle that is no deadlock.
             let awaits_time = tie == Tie::Bounded && !are_bounds_over;
             Ok(Link::WaitsFor(if awaits_look || awaits_time { Vec::new() } else { awaited }))
         });

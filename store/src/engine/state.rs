@@ -122,6 +122,9 @@ impl Engine {
         // *Suspects* are files that a power outage may have damaged. During the scan after the outage their rows are
         // pending, so the second test covers them. At other times they need not be, so no row is trusted until all
         // suspects are judged.
+        // `is_unsettled` holds for each reason to wait but the quarantine, such as an unsent edit or an awaited look.
+        // With a wrong `true`, a caller would skip the look that finds an edit or damage, or take the file for the
+        // log's version.
         (self.lifecycle.suspects.is_empty() || self.is_recovering())
             && !self.pending.is_unsettled(id)
     }

@@ -37,7 +37,8 @@ impl Engine {
         Ok(below.is_root() || self.paths_of_item(item)?.iter().any(|path| path.overlaps(below)))
     }
 
-    /// Whether a path is a symlink or leads through one, in the log or on this disk. It can then mean any file.
+    /// Whether a path is a symlink or leads through one, in the log or on this disk. It can then mean any file. Both
+    /// places count, since a link may be committed and not placed yet, or made here and not sent yet.
     pub(in crate::engine) fn has_symlink(&self, path: &RelPath) -> Result<bool, Fatal> {
         let mut file = Some(FileId::ROOT);
         let mut row = Some(LocalId::ROOT);
@@ -65,7 +66,8 @@ impl Engine {
         Ok(self.shown_path(row)?.overlaps(below))
     }
 
-    /// Whether the folder lacks a change that an entry up to `index` made to a file.
+    /// Whether the folder lacks a change that an entry up to `index` made to a file. Later changes do not count, or a
+    /// wait in a busy folder would never end.
     pub(super) fn is_awaited(&self, id: FileId, index: Index) -> bool {
         self.lacks_since(id).is_some_and(|since| since <= index)
     }
@@ -84,7 +86,8 @@ impl Engine {
         let pending = unplaced.all().len() + outdated.len();
         let mut found = Vec::new();
         // Walks the path if it has no more files than are pending, and else goes through the pending files. So the cost
-        // follows the smaller of the two.
+        // follows the smaller of the two. Both ways find the files that concern the path, so these conditions only save
+        // time.
         if pending > FEW_FILES
             && let Some(files) = self.files_around(below, pending)?
         {
@@ -97,6 +100,7 @@ impl Engine {
             found.truncate(AWAITED_MAX);
             return Ok(found);
         }
+        // The blocked files are taken first below, and must not be listed twice.
         let others = outdated
             .chain(unplaced.all().rev())
             .map(|(_, id)| id)

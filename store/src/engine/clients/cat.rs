@@ -41,7 +41,9 @@ impl Engine {
         let answer = match self.read_version(range)? {
             VersionRead::Piece(data) => range.answer(data),
             VersionRead::Refused(answer) => answer,
+            // Without this piece, a file whose check outlasts the timeout of a request could not be read.
             VersionRead::Later if let Some(data) = self.piece_ahead(&reader) => range.answer(data),
+            // Each waiting reader keeps a file open or a fetch going, so their number is limited.
             VersionRead::Later if self.clients.content_reads.is_full() => {
                 // The attempt has perhaps begun a fetch, for which this reader will not wait.
                 self.release_unwanted(Some(range.content));
@@ -64,7 +66,8 @@ impl Engine {
         reader.range.read(self.clients.content_reads.file_of(reader.range)?)
     }
 
-    /// Does one step for the first reader that is not waiting for a fetch.
+    /// Does one step for the first reader that is not waiting for a fetch. One that is would only ask for the same
+    /// fetch in every pass, and keep the engine from sleeping.
     pub(in crate::engine) fn readers_pass(&mut self) -> Result<(), Fatal> {
         let next = self.clients.content_reads.ranges().position(|range| self.can_read(range));
         let reader = next.and_then(|at| self.clients.content_reads.take_reader(at));

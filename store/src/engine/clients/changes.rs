@@ -56,6 +56,7 @@ impl Engine {
             (request.reply)(Answer::File(FileAnswer::Not(refusal)));
             return;
         }
+        // Each waiting request takes memory, and is searched for after each change.
         if self.clients.changes.waiting.len() >= WATCHES_MAX {
             (request.reply)(Answer::Busy);
             return;
@@ -70,6 +71,8 @@ impl Engine {
     fn answer_poll(&self, mut poll: LongPoll) -> Option<LongPoll> {
         let applied = self.index.position().index;
         let (found, upto) = self.clients.changes.find(&poll.below, poll.after, applied);
+        // When its time is over, the request gets an empty answer. That tells the client that the node is alive, and
+        // gives it a later entry to continue from.
         if found.is_empty() && self.clock.now_ms < poll.due_ms {
             // The next search need not look at these entries again, and they may be forgotten without harm.
             poll.after = upto;

@@ -112,7 +112,10 @@ impl Engine {
                     (request.reply)(Answer::NotFound);
                     return Ok(());
                 };
-                // The person has decided about other versions, so the decision could discard a newer edit.
+                // In each case the decision could discard an edit that it was not meant for. `has_changed`: the log has
+                // other versions than the person saw; a client that names none accepts the current ones. `is_ahead`: an
+                // edit of the winner or of the copy is on its way from this folder. Both files count, since either may
+                // be the one that is discarded.
                 let has_changed = seen.is_some_and(|seen| seen != (winner.made(), loser.made()));
                 if has_changed || self.is_ahead(file)? || self.is_ahead(copy)? {
                     (request.reply)(Answer::Changed);

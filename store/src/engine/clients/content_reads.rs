@@ -75,8 +75,10 @@ pub(super) struct OpenVersion {
 }
 
 impl OpenVersion {
-    /// Whether the last piece was delivered. Asking for it is not enough: the check may still run, or a fetched file
-    /// may not have been read yet.
+    /// Whether the last piece was delivered, so that the version may be closed early. Asking for that piece is not
+    /// enough. If it is not proven, the check still runs, and closing would make it begin again. If `fetches` is not
+    /// zero, a fetched file is yet to be read, and the open file is the only copy on this node. Before the last piece,
+    /// the reader will be back for more.
     fn is_finished(&self) -> bool {
         self.check.is_proven() && self.fetches == 0 && self.range.is_last()
     }

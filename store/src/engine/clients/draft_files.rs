@@ -96,7 +96,8 @@ impl Drafts {
         self.all.len() >= DRAFTS_MAX
     }
 
-    /// Whether `more` bytes fit beside all drafts and the space that the node needs for itself.
+    /// Whether `more` bytes fit beside all drafts and the space that the node needs for itself. Otherwise an upload
+    /// could fill the disk, which halts replication.
     pub(super) fn has_room_for(&self, more: u64, free_bytes: u64) -> bool {
         let sum =
             |bytes: fn(&Draft) -> u64| self.all.values().map(bytes).fold(0, u64::saturating_add);

@@ -107,7 +107,8 @@ impl Engine {
             VersionRead::Refused(answer) => Err(answer),
             VersionRead::Piece(piece) => {
                 // Before the first piece, the draft clones a file that should have the version. Each verified piece is
-                // still compared with the clone, so a wrong byte there does no harm.
+                // still compared with the clone, so a wrong byte there does no harm. A clone at a later piece could
+                // replace the pieces that are verified already.
                 if range.offset == 0
                     && let Some(source) = self.version_file(range, &[])?
                 {
@@ -130,7 +131,8 @@ impl Engine {
         };
         fill.answer(answer);
         if !self.is_wanted_in_staging(range.content) {
-            // An open file keeps its blocks, which the next drafts may need.
+            // An open file keeps its blocks, which the next drafts may need. But it stays open while another draft, a
+            // reader or a repair waits for the content, which might otherwise have to be fetched and checked again.
             self.forget_open(range.content);
         }
         Ok(())
@@ -168,9 +170,11 @@ impl Engine {
         };
         let offset = offset.unwrap_or(size);
         let more = offset.saturating_add(length_of(data)).saturating_sub(size);
+        // The engine's one thread does the write, so a piece of any size would delay all other work.
         if data.len() > DRAFT_PIECE_BYTES_MAX {
             return Answer::File(FileAnswer::Not(FileRefusal::TooMuch));
         }
+        // A client may write more than it announced, and a full disk would halt replication.
         if !self.has_room_for(more) {
             return Answer::NoSpace;
         }

@@ -94,7 +94,9 @@ impl Circumstances for Engine {
     }
 
     fn outgoing(&self, id: LocalId) -> TransferState {
-        // A transfer that is not moving is reported as a stall if it lasts.
+        // A transfer that is not moving is reported as a stall if it lasts. A stuck database is one of which the last
+        // attempts to make a consistent copy have all failed. It counts as moving, so it is not reported as a stalled
+        // transfer.
         let is_moving = self.sending(id).is_some_and(|sending| sending != Sending::Stalled)
             || self.databases.is_stuck(id);
         TransferState { text: self.why_on_offer(id), is_moving }
@@ -224,6 +226,7 @@ impl Engine {
             let row = self.tables()?.shared(id)?;
             // Working out a path costs several look-ups, so rows with another name are skipped. A row in quarantine may
             // be shown under another name than its own.
+            // A row that cannot be found has no name to rule it out.
             let may_match = row.is_none_or(|row| {
                 row.parent == LocalId::QUARANTINE || Some(&row.name) == name.as_ref()
             });

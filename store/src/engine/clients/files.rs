@@ -60,8 +60,10 @@ impl Engine {
             | FileQuery::Once(_)
             | FileQuery::Locks
             | FileQuery::Changes { after: None, .. } => self.read(request),
-            // These are checked against state that another node may have changed a moment ago: the level (the features
-            // that all members have), or the versions to restore.
+            // These are checked against state that another node may have changed a moment ago. Steps from
+            // `Level::RULES` on need the level (the features that all members have): a stale one would refuse them just
+            // after an upgrade. And `is_restored` contents name old versions, which a node that is behind would not
+            // find.
             FileQuery::Transact(asked)
                 if asked.level() >= Level::RULES || asked.contents().any(Source::is_restored) =>
             {
@@ -237,6 +239,7 @@ impl Engine {
     /// Why a transaction must not be proposed, as far as this node knows: it does not fit into an entry, touches an
     /// ignored path, which is not replicated, or makes an ignore file too long to take effect.
     fn refusal(&mut self, asked: &Transaction<FileContent>) -> Result<Option<Answer>, Fatal> {
+        // A transaction is all or nothing, so it cannot be divided among entries.
         if asked.bytes(FileContent::bytes) > CHANGE_BYTES_MAX - CHANGE_FRAME_BYTES {
             return Ok(Some(Answer::File(FileAnswer::Not(FileRefusal::TooMuch))));
         }
@@ -266,7 +269,8 @@ impl Engine {
         Ok(None)
     }
 
-    /// Whether a step makes an ignore file that is too long to be applied.
+    /// Whether a step makes an ignore file that is too long to be applied. The client would be told of a success, but
+    /// its rules would never take effect. A rename to that name makes such a file just as a write does.
     fn makes_long_rules(&self, step: &Step<FileContent>) -> Result<bool, Fatal> {
         if !step.target().split().is_some_and(|(_, name)| is_ignore_file(&name)) {
             return Ok(false);

@@ -60,7 +60,8 @@ impl Engine {
             (request.reply)(refusal);
         } else if self.waits_for_space() && self.index.services().position_above(&below).is_none() {
             // On a full disk, only the writer of a service gets past the halts: it goes on sending, so that the service
-            // loses no changes. That exception covers no path outside the services.
+            // loses no changes. That exception covers no path outside the services (`position_above` finds none), so
+            // such a flush is refused as on any other full disk.
             (request.reply)(Answer::NoSpace);
         } else if let Some(refusal) = self.unreported_answer(&below) {
             // A change below the path was undone since the last flush, because only another host may write there. It
@@ -128,6 +129,8 @@ impl Engine {
         let Some(question) = self.clients.barriers.flushes.question(id) else { return Ok(None) };
         let zone = question.zone;
         let misses_rules = self.misses_rules();
+        // While the content of an ignore file is missing, the question is repeated anyway. These steps would then end
+        // delays for nothing.
         if !misses_rules {
             // The question is taken only afterwards, because these steps may ask for looks, which must outdate it.
             let paths: Vec<_> = question.waiting.iter().map(|flush| flush.below.clone()).collect();
@@ -167,6 +170,7 @@ impl Engine {
             .as_ref()
             .map_or(self.outbound.last_serial, |in_flight| in_flight.proposal.serial);
         self.follow_departed(number, question.zone, serial)?;
+        // The question was asked only to find departed files, or its flushes have ended.
         if question.waiting.is_empty() {
             return Ok(());
         }
@@ -234,7 +238,8 @@ impl Engine {
 
     /// Decides what was put off in case the watcher had more to report. It has now reported all.
     fn end_waits_for_watcher(&mut self, zone: Zone) -> Result<(), Fatal> {
-        // A file that left its place and was not found by now was deleted.
+        // A file that left its place and was not found by now was deleted. That holds only in the zone of the answer:
+        // elsewhere the other half of a rename may be unreported, and the file would be deleted on all hosts.
         for id in self.pending.missing_until(u64::MAX) {
             if zone.covers(self.zone_of_row(id)?) {
                 self.end_missing(id)?;
@@ -243,6 +248,8 @@ impl Engine {
         // A file in quarantine may have an edit from before the flush, which the log can only get once it is found.
         self.claim_files()?;
         for id in self.pending.quarantined().collect::<Vec<_>>() {
+            // `sweep_one` looks for the name directly in quarantine. It would take the file of any other row for
+            // removed.
             if let Some(row) = self.row(id)?.filter(|row| row.parent == LocalId::QUARANTINE) {
                 self.sweep_one(id, row)?;
             }
@@ -259,9 +266,13 @@ impl Engine {
     fn follow_departed(&mut self, question: u64, zone: Zone, serial: Serial) -> Result<(), Fatal> {
         let mut landing = std::mem::take(&mut self.clients.barriers.flushes.landing);
         for flush in &mut landing {
+            // An answer about another service says nothing about this flush's files. They would not be found, and would
+            // pass for deleted.
             let is_answered = zone.covers(self.order.services.zones().at(&flush.below));
             // A question from before the last departure may be answered before the watcher has seen the new place.
             let is_too_early = question <= flush.departed.question;
+            // `seeks_files`: files have departed, and no item is left. While items remain, the newer `serial` and
+            // `question` below would make those wait for a later proposal than they need.
             if !is_answered || !flush.seeks_files() || is_too_early {
                 continue;
             }
@@ -281,8 +292,9 @@ impl Engine {
         Ok(())
     }
 
-    /// Ends the delays of rows that a flush waits for: a database that was locked is tried again, deletions are weighed
-    /// without waiting for more of them, and a file that *rests* to space out its versions is read now.
+    /// Ends the delays of rows that a flush waits for, so that the client need not sit them out: a database that was
+    /// locked is tried again, deletions are *weighed* (checked for being so many that they must be held) without
+    /// waiting for more of them, and a file that *rests* to space out its versions is read now.
     fn hurry(&mut self, items: &BTreeSet<PendingItem>) -> Result<(), Fatal> {
         for item in items {
             let PendingItem::Row(id) = *item else { continue };
@@ -297,7 +309,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Answers the flushes that are complete, and asks the watcher on behalf of new ones.
+    /// Answers the flushes that are complete, and asks the watcher on behalf of new ones. A flush also waits for a
+    /// *review*, which checks whether held changes can be released, or it would fail for a hold that is about to end.
     pub(in crate::engine) fn flushes_pass(&mut self) -> Result<(), Fatal> {
         for mut landing in std::mem::take(&mut self.clients.barriers.flushes.landing) {
             if self.misses_rules() {
@@ -354,7 +367,8 @@ impl Engine {
             || flush.seeks_files()
             // The changes of a service are no items: they reach the log in the cut that the flush has demanded.
             || self.cuts.owes(&flush.below, flush.cut)
-            // What was written at the path of a missing folder is in no log.
+            // What was written at the path of a missing folder is in no log. The watcher notices that only within
+            // seconds, so no halt may have refused the flush yet.
             || !self.is_folder_at_its_path()
     }
 

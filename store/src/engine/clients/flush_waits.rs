@@ -105,7 +105,7 @@ pub(super) struct Departed {
 
 impl PendingFlush {
     /// Whether the flush only has to learn where the departed files are. That is asked when all items are done, so that
-    /// one question finds the files of them all.
+    /// one question finds the files of them all. Without departed files, there is nothing to ask.
     pub(super) fn seeks_files(&self) -> bool {
         self.items.is_empty() && !self.departed.files.is_empty()
     }
@@ -141,7 +141,8 @@ impl Flushes {
         self.waiting.push(FlushRequest { request, below, until_ms, is_wide: false });
     }
 
-    /// Begins a question for each zone that needs one and has none out. Returns their numbers and zones.
+    /// Begins a question for each zone that needs one and has none out. Returns their numbers and zones. Flushes that
+    /// arrive meanwhile share the next one, so many clients do not fill the watcher's queue.
     pub(super) fn next_questions(&mut self, zones: &Zones) -> Vec<(u64, Zone)> {
         let seeking = self
             .landing
@@ -232,6 +233,8 @@ impl Flushes {
     /// would otherwise never learn of the loss.
     pub(in crate::engine) fn give_up_at(&mut self, directory: &RelPath, answer: &Answer) -> bool {
         let taken = self.take(|flush| flush.below.overlaps(directory));
+        // A flush at or below the directory does not count: the client that flushes a path above it would still hear
+        // nothing. The root always counts, because the directory may be the root itself, with no path above.
         let is_wider =
             taken.iter().any(|flush| flush.below.is_root() || !flush.below.is_within(directory));
         reply_all(taken, answer);
@@ -262,7 +265,8 @@ impl Flushes {
     /// Notes that a row no longer has this file, so that the flushes that wait for the row look for the file elsewhere.
     pub(in crate::engine) fn file_departed(&mut self, id: LocalId, file: &Stat) {
         for PendingFlush { items, departed, .. } in &mut self.landing {
-            // Only the first file that leaves a row is from before the flush. Following later ones might never end.
+            // A flush that does not wait for the row has no change in that file to follow. And only the first file that
+            // leaves a row is from before the flush: following later ones might never end.
             if items.contains(&PendingItem::Row(id)) && departed.rows.insert(id) {
                 departed.files.push(*file);
                 departed.question = self.last_id;

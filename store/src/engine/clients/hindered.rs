@@ -30,7 +30,9 @@ impl Engine {
         if self.placed_index() == position && !has_mounts {
             return Ok(None);
         }
-        // The rows may not describe the disk, or the folder is behind or missing for a reason that excuses nothing.
+        // `once` runs its job on the strength of this answer. Without `can_vouch`, the rows may not describe the disk,
+        // so files may be lacking that no list has. If placing is stopped, as by a pause, the folder is behind for a
+        // reason that excuses nothing. And if the folder is not at its path, the job would see other files or none.
         if !self.folder_progress()?.can_vouch
             || !self.may(Activity::Place)
             || !self.is_folder_at_its_path()
@@ -58,6 +60,7 @@ impl Engine {
                 others.push(id);
             }
         }
+        // No database, hold or mount is in the way. The folder is only behind, and an ordinary wait will end.
         if paths.is_empty() && !has_held && !has_mounts {
             return Ok(None);
         }
@@ -75,7 +78,10 @@ impl Engine {
         Ok(Some(Hindered { shown_index: shown.get(), databases }))
     }
 
-    /// Whether a file is a database that programs keep from being replaced. Waits that end by themselves do not count.
+    /// Whether a file is a database that programs keep from being replaced. Either placing has met a hindrance in the
+    /// database's state, or the change waits until a connection is closed (`awaits_close`), which an idle one may never
+    /// be. Waits that end by themselves do not count: the job can wait for those, and would otherwise read a stale
+    /// database.
     fn waits_for_programs(&self, id: FileId) -> Result<bool, Fatal> {
         if let Some(WaitReason::DatabaseInUse(DatabaseWait::Hindered(_), _)) =
             self.inbound.stuck.get(id)

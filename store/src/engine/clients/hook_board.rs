@@ -89,6 +89,8 @@ impl HookBoard {
     ) -> bool {
         self.pass_time(now_ms);
         let former = self.hooks.get(&status.name);
+        // The limit bounds memory and the status. A known hook takes no more room, and would count as stopped if its
+        // reports were refused.
         if former.is_none() && self.hooks.len() >= HOOKS_MAX {
             return false;
         }
@@ -97,9 +99,11 @@ impl HookBoard {
             failure.text = failure.text.split_ascii_whitespace().collect::<Vec<_>>().join(" ");
             cut_to(&mut failure.text, FAILURE_BYTES_MAX);
         }
+        // Only a new trigger, path or failure is stored, or each regular report would cause a synced write.
         self.is_unsaved |= status.needs_saving(former.map(|hook| &hook.status));
         if !status.is_transient {
-            // The hook is back, so a removal that is still waiting must not take it off the roster.
+            // The hook is back, so a removal that is still waiting must not take it off the roster. A transient hook of
+            // that name is not the removed one: when it ended, the roster would report that one as missing.
             self.is_unsaved |= self.removed.remove(&status.name);
         }
         // For an unchanged path the entry is known already, and more exactly than a search of the recent changes tells.
@@ -112,6 +116,7 @@ impl HookBoard {
     /// Removes a hook, and remembers the removal until the roster has it: otherwise the hook would be reported as
     /// missing. `may_be_listed` says whether the roster may have the hook even without a report.
     pub(super) fn clear(&mut self, name: &str, may_be_listed: bool) {
+        // A transient hook is neither stored nor in the roster, so its removal needs no write and no entry.
         let is_lasting =
             self.hooks.remove(name).map_or(may_be_listed, |hook| !hook.status.is_transient);
         self.is_unsaved |= is_lasting;
@@ -161,6 +166,8 @@ impl HookBoard {
         self.hooks.retain(|_, hook| {
             let until_ms = hook.until_ms.map(|ms| if was_frozen { now_ms + SILENT_MS } else { ms });
             hook.until_ms = until_ms.filter(|until_ms| now_ms < *until_ms);
+            // A silent hook that is meant to last stays, so that `status` shows it as stopped. A transient one has
+            // ended with its command, and would be a false alarm for ever.
             hook.until_ms.is_some() || !hook.status.is_transient
         });
     }

@@ -48,6 +48,8 @@ impl Engine {
         if self.is_live() && self.index.level() < Level::SERVICES {
             self.confirm_removals(&self.clients.hooks.removed().clone());
         }
+        // One report is out at a time, or each call would propose the same news again. `at_ms` keeps a refused one from
+        // being repeated without a pause.
         if let RosterReport::Allowed(at_ms) = self.clients.roster_report
             && at_ms <= self.clock.now_ms
             && let Some(change) = self.roster_news()
@@ -140,7 +142,8 @@ impl Engine {
         for listed in roster.unreported(node) {
             match shown.binary_search_by(|hook| hook.name.cmp(&listed.name)) {
                 Ok(at) => {
-                    // A hook that fails has a problem which says more.
+                    // `awaits_run`: the roster has the hook from the host that this one replaces, and it has not run
+                    // here yet. A hook that fails is left out, since its failure is reported and says more.
                     if shown
                         .get(at)
                         .is_some_and(|hook| roster.awaits_run(node, hook) && !hook.is_failing())
@@ -163,7 +166,9 @@ impl Engine {
     pub(super) fn roster_notice(&self) -> Option<String> {
         let roster = self.index.hook_roster();
         let node = self.listed_name();
-        // A transient hook, such as that of a `pickbox run` in the foreground, never enters the roster.
+        // A transient hook, such as that of a `pickbox run` in the foreground, never enters the roster. One that is
+        // listed has its room already. And one that the roster `admits` only waits for the next report, so a notice
+        // about it would be false.
         let mut unlisted = self
             .clients
             .hooks

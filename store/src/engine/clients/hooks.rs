@@ -48,7 +48,8 @@ impl Engine {
 
     /// Removes a hook on purpose, so that it does not count as missing.
     pub(super) fn clear_hook(&mut self, name: &str) -> Answer {
-        // While the log is replayed, the roster is out of date. A needless removal does no harm, but a lost one would.
+        // Until the node is live (has replayed its log), the roster is out of date and may lack the hook. A needless
+        // removal does no harm, but after a lost one the hook would be reported as missing.
         let may_be_listed =
             !self.is_live() || self.index.hook_roster().has(self.listed_name(), name);
         self.clients.hooks.clear(name, may_be_listed);
@@ -60,6 +61,7 @@ impl Engine {
     pub(super) fn hook_statuses(&mut self) -> Vec<HookStatus> {
         self.clients.hooks.pass_time(self.clock.now_ms);
         // A path through a symlink counts as changed by every entry. If the index fails, that is the safe assumption.
+        // Otherwise the hook could be shown as done with a change at the link's target that it has not seen.
         let has_link = |path: &RelPath| self.has_link_on_way(path).unwrap_or(true);
         self.clients.hooks.statuses(&self.clients.changes, self.index.position().index, has_link)
     }

@@ -102,7 +102,8 @@ impl Engine {
         }
         let mut ahead = self.clients.drafts.ahead.iter_mut().map(|ahead| &mut ahead.parts);
         let Some(part) = ahead.find_map(|parts| parts.get_mut(&ticket)) else { return false };
-        // This node places the file from its own copy, so it must be a holder.
+        // This node places the file from its own copy, so it must be a holder. Until it is, the part counts as not
+        // held. The worker reports again with each further holder.
         *part = Some(large.clone()).filter(|large| large.holders.contains(&self.me));
         true
     }
@@ -137,7 +138,9 @@ impl Engine {
     }
 
     /// Whether a write may join a proposal, whose large contents must all be on one and the same majority. `holders`
-    /// are the nodes that hold all of them so far, with `None` for all nodes; they are narrowed if the write joins.
+    /// are the nodes that hold all of them so far, with `None` for all nodes; they are narrowed if the write joins. A
+    /// proposal has only one list of holders, and the leader refuses it as a whole if those are no majority. A write
+    /// without large contents always joins.
     pub(in crate::engine) fn joins(
         &self,
         write: &ApiWrite,
@@ -166,6 +169,7 @@ impl Engine {
             }
         } else {
             // It was proposed before and may yet commit, so its contents have to stay available until that is known.
+            // Otherwise the log could name bytes that no node has any more.
             self.contents.undecided_offers.extend(tickets);
         }
         write.answer(answer);
@@ -177,6 +181,7 @@ impl Engine {
         for (ticket, part) in &mut write.large {
             // Without holders, the write joins no proposal until the answer is here.
             part.holders.clear();
+            // The offers in that list are ended when the next proposal is decided, but this write still needs its own.
             self.contents.undecided_offers.retain(|undecided| undecided != ticket);
             let ticket = *ticket;
             let peers = self.peers();
@@ -190,9 +195,12 @@ impl Engine {
     /// that: it finds the content here and claims it, whereas the worker removes an unclaimed one when its offer ends.
     pub(in crate::engine) fn claim_large(&mut self, change: &Change, outcomes: &[Outcome]) {
         for (op, outcome) in change.ops.iter().zip(outcomes) {
+            // Other operations bring contents from the folder, where they are already. A refused transaction has
+            // nothing to place.
             if !matches!((op, outcome), (Op::Transact(_), Outcome::Transacted)) {
                 continue;
             }
+            // An inline content came in the entry itself, and is not in staging.
             for (_, new) in op.brings().filter(|(_, new)| new.inline.is_none()) {
                 if let Body::File { size, content } = new.body {
                     self.fetch_from(content, size, Vec::new());
@@ -212,6 +220,8 @@ impl Engine {
         let quorum = self.quorum();
         let of = |ahead: &&mut PendingTransaction| ahead.parts.contains_key(&ticket);
         let Some(ahead) = self.clients.drafts.ahead.iter_mut().find(of) else { return };
+        // Refusals add up over all contents of the transaction, because one and the same majority must hold them all
+        // (see `joins`).
         ahead.refused.insert(peer);
         if !quorum.satisfied(|node| !ahead.refused.contains(&node)) {
             let words = format!(

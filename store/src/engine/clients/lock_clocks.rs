@@ -35,10 +35,13 @@ impl LockClocks {
 
     /// Notes new and renewed locks, and removes the clocks of released ones.
     pub(super) fn update(&mut self, locks: &Locks) {
-        // A renewed lock loses its running clock, and gets a new one below.
+        // A renewed lock loses its running clock, and gets a new one below. With the old clock, the leader would
+        // propose expiries that name an outdated renewal and have no effect, so the lock would never end. A released
+        // lock needs no clock.
         self.running.retain(|token, (renewed, _)| {
             locks.get(*token).is_some_and(|lock| lock.renewed == *renewed)
         });
+        // A clock that runs is left alone. If each update started it again, no lock would ever expire.
         let new = locks.iter().filter(|(token, _)| !self.running.contains_key(token));
         let former = std::mem::take(&mut self.starting);
         let clock = |(token, Lock { renewed, ttl_ms, .. }): (Index, &Lock)| {

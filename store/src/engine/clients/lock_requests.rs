@@ -21,7 +21,8 @@ impl Engine {
         ttl_ms: u64,
     ) -> Result<(), Fatal> {
         // A refusal needs a fresh read, since this node may not have applied the release yet. A node that may not write
-        // skips that: proposing then fails with its halt, which is the true reason.
+        // skips that: proposing then fails with its halt, which is the true reason. A lock that seems free needs no
+        // read, which would cost a round trip to the majority.
         if self.may(Activity::Write) && self.index.locks().is_free(&path, &[]).is_err() {
             return self.read(request);
         }

@@ -13,6 +13,9 @@ impl Engine {
     pub(in crate::engine) fn count_locks(&mut self) {
         let clocks = &mut self.clients.lock_clocks;
         if self.cluster.quorum.leads {
+            // A node that does not lead has no clocks, so this finds the first count after an election. Later renewals
+            // show that the holder is there, and need no extra time. It is also true while there are no locks, which
+            // can only make a new lock last longer.
             let is_elected = clocks.is_cleared();
             clocks.update(self.index.locks());
             if is_elected {

@@ -99,6 +99,7 @@ fn id_of(mirror: &Mirror) -> MirrorId {
 /// then, so without this it would seem to fall behind whenever another directory changes.
 pub(super) fn advanced(path: &RelPath, index: u64, changes: &RecentChanges, applied: Index) -> u64 {
     // Zero means that nothing was done yet. Below the floor the changes are forgotten, so any entry may have been one.
+    // In both cases a higher index would claim changes that the mirror may lack.
     if index == 0 || index < changes.floor.get() {
         return index;
     }
@@ -123,6 +124,7 @@ impl MirrorBoard {
     /// Takes a report; `None` says that the connection has ended.
     pub(super) fn note(&mut self, mirror: &Mirror, report: Option<MirrorReport>, now_ms: u64) {
         let known = self.known.entry(id_of(mirror)).or_default();
+        // Only a report ends a sign-off. The end of the connection follows each one, and would otherwise undo it.
         let is_back = report.is_some() && self.signed_off.remove(&id_of(mirror));
         if is_back {
             // Stored at once: a sign-off that outlived a restart would excuse a later failure of the mirror for ever.
@@ -171,6 +173,8 @@ impl MirrorBoard {
     pub(super) fn keep(&mut self, set: &MirrorSet, applied: Index, now_ms: u64) {
         self.known.retain(|(enrolled, name), _| {
             // After a restart the log is replayed, and a stored mirror may be admitted by an entry that is yet to come.
+            // Forgetting it would lose the time of its absence. Any other must be listed under the same entry, or it is
+            // a removed mirror whose name was used again.
             *enrolled > applied
                 || set.named(name).is_some_and(|mirror| mirror.enrolled == *enrolled)
         });
@@ -194,7 +198,8 @@ impl MirrorBoard {
         let stored = |(id, known): (&MirrorId, &KnownMirror)| StoredContact {
             id: id.clone(),
             has_reported: known.has_reported,
-            // A mirror that has signed off is leaving, even if its connection has not ended yet.
+            // A mirror that has signed off is leaving, even if its connection has not ended yet. If it were stored as
+            // connected, a restart would count its absence only from then.
             away_since_ms: (!known.is_connected() || self.signed_off.contains(id))
                 .then(|| wall_ms.saturating_sub(known.ms_ago(now_ms))),
         };

@@ -63,8 +63,9 @@ impl Engine {
         match query {
             // Both need the latest list, which another node may just have changed.
             MirrorQuery::List | MirrorQuery::Change(_) => return self.read(request),
-            // The caller has the current list, so its answer waits for the next change. Only the newest such request is
-            // kept.
+            // The caller has the current list, so its answer waits for the next change; an answer at once would make it
+            // ask in a loop. Only the newest such request is kept, since the one caller is this daemon's server for
+            // mirrors.
             MirrorQuery::Follow(known) if known == *self.index.mirrors() => {
                 self.clients.mirror_follower = Some(request);
             }

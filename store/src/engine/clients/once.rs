@@ -22,11 +22,14 @@ impl Engine {
             Some(FileRefusal::KeysNeedUpgrade)
         } else {
             let taken = self.index.taken_key(claim.key)?;
+            // A key that has expired is no obstacle. Nor is one that this very claim has taken: a client that repeats
+            // its request after a lost answer would be refused, and no host would run the job.
             taken.and_then(|taken| taken.refusal(&claim, self.wall_now_ms()))
         };
         match refusal {
             Some(refusal) => (request.reply)(Answer::File(FileAnswer::Not(refusal))),
-            // A claim for no time only asks who has the key, and nobody does.
+            // A claim for no time only asks who has the key, and nobody does. Proposing it would cost an entry for a
+            // mere question.
             None if claim.ttl_ms == 0 => {
                 (request.reply)(Answer::File(FileAnswer::Not(FileRefusal::NotFound(
                     RelPath::root(),

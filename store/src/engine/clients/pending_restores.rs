@@ -89,7 +89,8 @@ impl PendingRestore {
         room: u64,
     ) -> Self {
         // A large version is better offered than put into the entry, since other nodes take it from their own disks.
-        // But if there are more of them than can be on offer at once, as many as fit go into the entry.
+        // But if there are more of them than can be on offer at once, as many as fit go into the entry. A large content
+        // that the client has given counts too, since it needs an offer as well.
         let is_large = |content: &&RestoredContent| {
             matches!(content, RestoredContent::Version(_, new) if large_content(&new.body).is_some())
                 || matches!(content, RestoredContent::Here(FileContent::Large(..)))
@@ -122,13 +123,16 @@ impl PendingRestore {
         }
     }
 
-    /// Whether every version is complete or known to be lost.
+    /// Whether every version is complete or known to be lost. All must have been begun, and no draft may still be
+    /// filling, or the transaction would name a version without its bytes.
     pub(super) fn is_whole(&self) -> bool {
         self.filling == 0 && self.next >= self.contents.len()
     }
 
     /// Whether the next pass gathers more, without an event.
     pub(super) fn has_to_gather(&self) -> bool {
+        // With the most drafts filling, or nothing left to begin, only a filled draft brings progress. To claim work
+        // then would keep the engine busy while it waits for a fetch.
         let may_begin = self.filling < FILLING_MAX && self.next < self.contents.len();
         let (_, filled) = &self.drafts;
         may_begin || !filled.is_empty()

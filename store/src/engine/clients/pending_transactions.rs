@@ -82,10 +82,12 @@ pub(in crate::engine) struct PendingTransaction {
     pub(super) asked: Transaction<Result<Incoming, (Ticket, Attributes)>>,
     /// `None` until a majority holds the content.
     pub(super) parts: BTreeMap<Ticket, Option<Part>>,
-    /// Nodes that cannot take one of the contents. The transaction is refused once the others are no majority.
+    /// Nodes that cannot take one of the contents, as for lack of space. The transaction is refused once the others are
+    /// no majority, since it would wait for ever. One set serves for all contents: a proposal names a single majority
+    /// that holds them all, so a node that lacks one is of no use for the others.
     pub(super) refused: BTreeSet<NodeId>,
     /// The names that the files had as drafts. If the transaction is refused, those that the content worker has not
-    /// taken over yet are deleted.
+    /// taken over yet are deleted. Nothing else would remove them before the next start.
     pub(super) drafts: Vec<Name>,
     /// Paths that get a former version, with its attributes.
     pub(super) returning: BTreeSet<RelPath>,
@@ -93,12 +95,14 @@ pub(in crate::engine) struct PendingTransaction {
 
 impl PendingTransaction {
     /// Whether it needs several offers at a time. The number of open offers is limited, so two such transactions could
-    /// each hold some and wait for the other's.
+    /// each hold some and wait for the other's. So a restore of that kind waits until no other such transaction is
+    /// here. One with a single offer holds none while it waits.
     pub(super) fn has_several(&self) -> bool {
         self.parts.len() > 1
     }
 
-    /// Whether a majority holds all its contents.
+    /// Whether a majority holds all its contents. If it were proposed earlier, its entry could commit and name bytes
+    /// that only this disk has.
     pub(super) fn is_whole(&self) -> bool {
         self.parts.values().all(Option::is_some)
     }

@@ -162,7 +162,8 @@ impl PlacementWaits {
         let Some(wait) = self.of_clients.get_mut(&number) else { return };
         let Some(peer) = wait.missing.get_mut(&from) else { return };
         match response {
-            // A confirmation of an earlier entry may answer a question that had this number before a restart.
+            // A confirmation of an earlier entry may answer a question that had this number before a restart. Accepting
+            // it would end the wait while that folder lacks the entry.
             PeerResponse::Placed { index } if index >= wait.goal.index => {
                 wait.missing.remove(&from);
             }
@@ -192,6 +193,8 @@ impl PlacementWaits {
     /// Remembers a question of another node, within the bound for that node.
     pub(super) fn owe(&mut self, from: NodeId, number: u64, goal: WaitGoal, now_ms: u64) {
         let count = self.owed.range((from, 0)..=(from, u64::MAX)).count();
+        // The bound keeps one node from filling this one's memory. Replacing a known question would take no more room,
+        // but that test is only defensive: the caller has removed it with `take_repeated`.
         if self.owed.contains_key(&(from, number)) || count < OWED_MAX {
             self.owed.insert((from, number), OwedAnswer { goal, asked_ms: now_ms });
         }
@@ -204,7 +207,8 @@ impl PlacementWaits {
         number: u64,
         asked: &WaitGoal,
     ) -> Option<WaitGoal> {
-        // A node that was restarted uses its numbers again, so the same number may be another question.
+        // A node that was restarted uses its numbers again, so the same number may be another question. The files that
+        // were found for another entry or path could make this wait fail for a file that does not concern it.
         let goal = self.owed.remove(&(from, number))?.goal;
         (goal.index == asked.index && goal.below == asked.below).then_some(goal)
     }

@@ -55,7 +55,8 @@ impl ReadQueue {
         self.waiting.push(QueuedRead { request, since_ms: now_ms, tries: 0 });
     }
 
-    /// The number of the next question to the log. `None` if no read needs one, or one is out.
+    /// The number of the next question to the log. `None` if no read needs one, or one is out. Reads that arrive
+    /// meanwhile share the next one, so many readers cost one round trip to the majority.
     pub(super) fn next_question(&mut self) -> Option<ReadId> {
         if self.asked.is_some() || self.waiting.is_empty() {
             return None;
@@ -65,7 +66,8 @@ impl ReadQueue {
         Some(self.last_id)
     }
 
-    /// Takes the reads of a question, if it is out.
+    /// Takes the reads of a question, if it is out. A late answer to an earlier question must not confirm these reads:
+    /// its index may be from before they arrived.
     pub(super) fn take_question(&mut self, id: ReadId) -> Option<Vec<QueuedRead>> {
         self.asked.take_if(|(asked, _)| *asked == id).map(|(_, reads)| reads)
     }

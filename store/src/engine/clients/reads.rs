@@ -22,6 +22,7 @@ use crate::engine::state::Engine;
 impl Engine {
     /// Accepts a read. It is answered at once if the client accepts stale state or no later entry matters.
     pub(in crate::engine) fn read(&mut self, request: Request) -> Result<(), Fatal> {
+        // Neither needs a majority, so both work on a node that is cut off, and cost no round trip.
         if request.freshness == Freshness::Local || self.is_decided(&request.query) {
             return self.answer_read(request);
         }
@@ -39,6 +40,8 @@ impl Engine {
     }
 
     /// Whether later entries of the log cannot change the answer: the query names an entry that this node has applied.
+    /// These four read a version or a tree as of that entry. For an entry that is not applied yet, an answer at once
+    /// would give older bytes or a false refusal.
     fn is_decided(&self, query: &Query) -> bool {
         let (Query::Cat { index, .. }
         | Query::Version { index, .. }

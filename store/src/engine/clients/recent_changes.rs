@@ -70,8 +70,9 @@ impl PathChange {
         CHANGE_BYTES + self.path.as_bytes().len() + from
     }
 
-    /// Whether it is reported to clients that follow `below`. The renaming of a directory concerns all paths
-    /// below it.
+    /// Whether it is reported to clients that follow `below`. A rename counts at both ends, or a client would miss that
+    /// a file has left. The renaming of a directory is one change, but concerns all paths below it. Other changes of a
+    /// directory above, such as a new mode, leave those paths as they are.
     fn concerns(&self, below: &RelPath) -> bool {
         let paths = || self.from.iter().chain([&self.path]);
         let moved = self.from.is_some();
@@ -125,7 +126,7 @@ impl RecentChanges {
     }
 
     /// Forgets the oldest changes if there are too many. Forgetting one raises the floor to its entry, so the rest of
-    /// that entry goes too.
+    /// that entry goes too. Changes at or below the floor are of no use, since a client that asks for them is refused.
     pub(super) fn shrink(&mut self) {
         while let Some(first) = self.kept.front()
             && (self.bytes > KEPT_BYTES_MAX || first.index <= self.floor)
@@ -152,7 +153,8 @@ impl RecentChanges {
         let start = self.kept.partition_point(|change| change.index <= after);
         let mut found: Vec<&PathChange> = Vec::new();
         for change in self.kept.range(start..) {
-            // A full answer ends only between two entries.
+            // A full answer ends only between two entries. The client continues after the last one, so it would never
+            // get the rest of a divided entry.
             if let Some(last) = found.last().map(|last| last.index)
                 && found.len() >= ANSWER_MAX
                 && last < change.index
@@ -227,7 +229,8 @@ fn in_effect(touched: &[Touched]) -> Cow<'_, [Touched]> {
         let mut touch = touch.clone();
         let passing = last.insert(touch.id, all.len()).and_then(|at| all.get_mut(at));
         // The file moves on from where its previous change left it: the two become one change, from the first place to
-        // the last.
+        // the last. Clients would otherwise hear of the name in between. A change without `from` is no move, and must
+        // not be joined with one whose path is `None` for being too long.
         if let Some(passing) = passing
             && touch.from.is_some()
             && let Some(former) = passing.take_if(|former| former.path == touch.from)

@@ -62,7 +62,8 @@ impl Engine {
         };
         let name = self.member_name(holder);
         // `None`: the holder did not answer the request for its status. Listing and deciding came with different
-        // versions, so each has its own check.
+        // versions, so each has its own check. An older holder would not understand the message, and the person would
+        // get only a timeout, with an unknown outcome.
         match self.cluster.peer_statuses.current(holder) {
             None if is_listing => Err(Answer::Unreachable(format!(
                 "{name} is offline or does not answer, and only {name} knows its held files. Try again when it is back"

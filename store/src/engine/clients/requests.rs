@@ -118,6 +118,8 @@ impl Engine {
 
     /// Queues a write for the next proposal, or refuses it.
     pub(in crate::engine) fn take_write(&mut self, write: ApiWrite) {
+        // All halts that stop writes must be mild, since a pause may coincide with one under which this node could not
+        // see the write through.
         let is_exempt =
             passes_mild_halts(&write) && self.gates().stopping(Activity::Write).all(is_mild);
         if let Some(refusal) = self.halted_answer(Activity::Write)

@@ -97,7 +97,9 @@ impl Engine {
 
     /// Why a transaction is refused before any of its contents is looked at.
     fn restore_refusal(&self, asked: &Transaction) -> Option<Answer> {
-        // An entry that a member's version cannot read would stop that member.
+        // An entry that a member's version cannot read would stop that member. The level of a transaction is that of
+        // its kinds of steps. `Source::Past`, a file with exactly the given attributes, needs `Level::RULES` although
+        // it comes in a plain `Put`; hence the second test and the `max`.
         let needs_level = asked.level() >= Level::RULES
             || asked.contents().any(|source| matches!(source, Source::Past(_)));
         if needs_level && self.index.level() < asked.level().max(Level::RULES) {
@@ -180,6 +182,7 @@ impl Engine {
             }
         }
         for _ in 0..BEGUN_PER_PASS {
+            // Further drafts would use up those of other clients, and their answers might not fit into the channel.
             if restore.filling >= FILLING_MAX || restore.next >= restore.contents.len() {
                 break;
             }
@@ -205,6 +208,8 @@ impl Engine {
             restore.set(position, FileContent::Here(new));
             return Ok(());
         };
+        // The version must fit into the entry, and `whole_piece` must find it on this node without waiting. Any other
+        // goes through a draft, which can wait for a fetch.
         if size <= restore.room_for_one()
             && let Some(data) = self.whole_piece(content, size)?
         {
@@ -326,7 +331,8 @@ impl Engine {
         let mut ops = Vec::new();
         for step in &asked.steps {
             // A new file gets its attributes with its bytes, and a write over a directory is refused anyway. So only an
-            // existing file with other attributes needs an operation.
+            // existing file with other attributes needs an operation. And only a path in `returning`, which gets a
+            // former version: an ordinary write would otherwise reset its file to the default mode.
             if let Step::Put { path, content: Incoming { attributes, .. } } = step
                 && write.returning.contains(path)
                 && let Some(found) = self.index.find(path)?

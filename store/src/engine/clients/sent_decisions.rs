@@ -39,6 +39,7 @@ impl SentDecisions {
     }
 
     /// Passes the answer of a node on to the client, if the request with that number went to that node and still waits.
+    /// Numbers begin anew with each run, so a late answer of another node could otherwise pass for the holder's.
     pub(in crate::engine) fn answer(&mut self, from: NodeId, number: u64, answer: Answer) {
         let mut found = self.waiting.extract_if(number..=number, |_, sent| sent.holder == from);
         if let Some((_, sent)) = found.next() {

@@ -87,7 +87,9 @@ impl FolderProgress {
     /// Whether the whole folder shows an entry.
     fn of(self, index: Index) -> Shown {
         match self.blocked {
-            // This comes first, because a halt such as a full disk does not take away what is already placed.
+            // This comes first, because a halt such as a full disk does not take away what is already placed. Without
+            // `can_vouch`, `placed` comes from rows that may not describe the disk, so the files may be stale or
+            // missing.
             _ if self.can_vouch && self.placed >= index => Shown::Yes,
             _ if self.is_halted => Shown::Blocked(Impediment::Halt),
             // A file that is blocked only since a later entry does not concern this wait.
@@ -143,7 +145,8 @@ impl Engine {
             }
         }
         // A host that rejoins, or whose disk was restored, has files without rows. Until such a file is read, nothing
-        // shows that the log has deleted it.
+        // shows that the log has deleted it. So a wait would succeed beside deleted files. Only a `former` folder,
+        // which was this node's own, has such leftovers. In any other, a file that the log lacks is an edit.
         let has_unknown_files = self.adopts_former() && !self.has_adopted();
         Ok(FolderProgress {
             placed: self.placed_index(),
@@ -162,7 +165,8 @@ impl Engine {
     ) -> Result<Shown, Fatal> {
         // Programs at the path would see the mount instead of the replicated files, until a person unmounts it. A wait
         // for no entry at all is exempt, since it promises nothing: clients use it to try their permissions. A node
-        // that cannot vouch says no below anyway.
+        // that cannot vouch says no below anyway, with its own reason: it names its halt, or lets the client wait while
+        // it starts, instead of failing for the mount.
         if progress.can_vouch
             && goal.index > Index::ZERO
             && let Some(point) = self.mounts_hiding(&goal.below)?.into_iter().next()
@@ -191,7 +195,9 @@ impl Engine {
 
     /// The answer for one path, while `whole`, the answer for the whole folder, is no.
     fn shows_path(&self, goal: &mut WaitGoal, whole: Shown) -> Result<Shown, Fatal> {
-        // An entry that is not applied yet may change any path, and none of its files is listed as awaited.
+        // An entry that is not applied yet may change any path, and none of its files is listed as awaited. So the
+        // search would find nothing and say yes. Of the halts that stop placing, only a pause and the wait for the
+        // folder's own permissions get here; the others were answered by the caller.
         if !self.may(Activity::Place) || self.index.position().index < goal.index {
             return Ok(Shown::NotYet);
         }
@@ -242,7 +248,9 @@ impl Engine {
             .min()
     }
 
-    /// Whether the folder gets the log's version of a file only with a person's help.
+    /// Whether the folder gets the log's version of a file only with a person's help. Either placing it is blocked, or
+    /// the change of this disk that is in its way awaits a decision or a repair, as in a hold. A wait then fails at
+    /// once instead of running into its timeout.
     fn needs_person(&self, id: FileId) -> Result<bool, Fatal> {
         Ok(self.inbound.stuck.blocked().contains(&id)
             || self.explain_outdated(id)?.is_some_and(|why| why.awaits_decision()))

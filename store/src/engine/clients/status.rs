@@ -37,7 +37,8 @@ impl Engine {
             + self.decided_count()
             + self.cuts.pending_count()
             + self.other_outgoing().count()
-            // Rows that are in flight are counted above.
+            // Rows that are in flight are counted above. `Api` is a client's write. `Forgotten` is an operation whose
+            // outcome no row or client awaits, such as the time of a directory; the log lacks it all the same.
             + flights.filter(|flight| matches!(flight, Flight::Api(_) | Flight::Forgotten)).count()
             + self.outbound.api_writes.len()
             + self.inbound.rowless_count()
@@ -235,6 +236,8 @@ impl Engine {
     fn busiest_paths(&mut self) -> Result<Vec<BusyFile>, Fatal> {
         let mut all = Vec::new();
         for (path, bytes) in self.outbound.traffic.busiest.top(self.clock.now_ms) {
+            // A writer rule with a lock is that of a service. Any of its files may belong to a database, whereas
+            // `is_database` recognises only SQLite.
             let is_of_service = self
                 .index
                 .rules()
@@ -258,7 +261,9 @@ impl Engine {
     /// The alarm of a node that has not applied its own admission yet. It knows nothing of the hooks and services of
     /// the host that it replaces, so it would wrongly seem to lack nothing.
     fn joining_alarm(&self) -> Option<String> {
-        // A founder needs no admission. For others, the entry that gave out their id has raised `next_id` above it.
+        // Any of these shows that the node is admitted, and ends the alarm. A live node has applied the log up to the
+        // first entry of this run. A founder needs no admission. For others, the entry that gave out their id has
+        // raised `next_id` above it.
         let is_admitted =
             self.is_live() || self.me == Members::FOUNDER || self.index.members().next_id > self.me;
         (!is_admitted).then(|| {

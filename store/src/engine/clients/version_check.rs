@@ -82,6 +82,7 @@ impl VersionCheck {
         let first = range.offset / CAT_PIECE_BYTES;
         let mut bytes = piece(first)?;
         bytes.drain(..usize::try_from(range.offset % CAT_PIECE_BYTES).ok()?.min(bytes.len()));
+        // The range began inside the first piece, and reaches into the next.
         if bytes.len() < range.len() {
             bytes.extend(piece(first + 1)?);
             bytes.truncate(range.len());

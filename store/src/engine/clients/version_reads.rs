@@ -56,6 +56,7 @@ impl Engine {
             }
             Checked::NotYet => VersionRead::Later,
             // From here on, no source on this node has the bytes.
+            // A fetch needs room in staging, so the client is sent to another host at once.
             Checked::Wrong if self.waits_for_space() => {
                 return refused(
                     "this host lacks the content, and cannot fetch it because its disk is full: ask another \
@@ -174,7 +175,7 @@ impl Engine {
         let (Some(seen), Some(path)) = (row.seen, self.path_of_row(local)?) else {
             return Ok(None);
         };
-        // The file is corrupt, or is suspected to be.
+        // The file is corrupt, or is suspected to be. Its proof would read it all, probably in vain.
         if self.scrubs.distrusts(local) {
             return Ok(None);
         }
@@ -183,6 +184,7 @@ impl Engine {
             return Ok(None);
         }
         // The version of an SQLite database includes the commits in its write-ahead log, which the file itself lacks.
+        // The file would fail its proof, and be suspected of corruption although it is sound.
         if is_database_with_wal(&self.disk.folder, &path, &seen.stat) {
             return Ok(None);
         }
@@ -211,7 +213,8 @@ impl Engine {
         let ContentRange { content, size, .. } = range;
         let transfers = &mut self.contents.transfers;
         // The worker reports the failure of a fetch only once. A reader that joined a failed fetch would never hear of
-        // it, so that fetch is ended and begun again.
+        // it, so that fetch is ended and begun again. If it is no longer among the running ones, there is nothing to
+        // end. One that has not failed is joined, or its progress would be lost.
         if transfers.has_failed(content) && transfers.fetching.remove(&content) {
             transfers.fetch_over(content);
             self.out.push_back(Outgoing::Content(ContentCommand::Release(content)));
@@ -241,7 +244,8 @@ impl Engine {
         readers.into_iter().try_for_each(|reader| self.serve_reader(reader))
     }
 
-    /// Removes a content that was fetched for a reader from staging, unless a file or a repair waits for it.
+    /// Removes a content that was fetched for a reader from staging, unless a file or a repair waits for it. Those take
+    /// it from staging by its name, so they would have to fetch it again.
     pub(in crate::engine) fn release_fetched(&mut self, content: ContentId) {
         if !self.inbound.stuck.wants(content) && !self.scrubs.wants(content) {
             self.release_unless_coming(content);
@@ -262,7 +266,8 @@ impl Engine {
             FetchFailure::Busy => "too many files are being fetched; try again later",
         };
         let reads = &self.clients.content_reads;
-        // A reader that has a file open does not depend on this fetch.
+        // A reader that has a file open does not depend on this fetch. If no reader or draft lacks the content, the
+        // fetch was for placing or a repair, which go on waiting for it.
         let lacks =
             |range: ContentRange| range.content == content && reads.file_of(range).is_none();
         if !reads.ranges().chain(self.clients.drafts.ranges()).any(lacks) {

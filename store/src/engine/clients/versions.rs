@@ -195,13 +195,15 @@ impl Engine {
             return Ok(Some(FileVersion::of_row(row.clone())));
         }
         // The rows above have the paths at which versions ended, which need not be those at `index`. So the exact past
-        // is preferred to them.
+        // is preferred to them. It is not needed if this very entry made the current version.
         if made != Some(index)
             && let Some(exact) = self.exact_entry(path, index)?
         {
             let FileState { body, attributes, made, .. } = exact.state;
             return Ok(Some(FileVersion { body, attributes, made }));
         }
+        // The current version counts only if it existed at `index`. A later one would give the client bytes from after
+        // the entry that it named.
         if let Some(record) = current
             && made.is_some_and(|made| made <= index)
         {
@@ -210,7 +212,9 @@ impl Engine {
         Ok(rows.into_iter().find(|row| row.was_current_at(index)).map(FileVersion::of_row))
     }
 
-    /// What the exact past has at a path, if it reaches back to that index.
+    /// What the exact past has at a path, if it reaches back to that index. For an entry that is pruned or not applied
+    /// yet, its rows would give a wrong version. `check_exact` alone accepts the newest entry even if the cluster
+    /// records no exact past.
     fn exact_entry(&self, path: &RelPath, index: Index) -> Result<Option<StateAt>, Fatal> {
         let is_exact = self.index.past().is_some() && self.index.check_exact(index).is_ok();
         Ok(if is_exact { self.index.entry_at(path, index)? } else { None })
@@ -239,9 +243,13 @@ impl Engine {
     /// entry renamed the file to the path, or wrote the same bytes again.
     fn is_current_since(&self, path: &RelPath, index: Index) -> Result<bool, Fatal> {
         let exact = self.exact_entry(path, index)?;
+        // `version` and `since` are the numbers that listings show, which a rename of the file or of a directory above
+        // raises. `changed` is the last entry that changed the file itself, also without new bytes. A client that was
+        // told either number would otherwise be refused.
         if exact.is_some_and(|exact| exact.version() == index || exact.state.changed == index) {
             return Ok(true);
         }
+        // The same test on the present tree, for an entry that the exact past does not reach.
         let found = self.index.find(path)?;
         Ok(found.is_some_and(|found| {
             found.since == index || found.record.is_some_and(|record| record.changed == index)

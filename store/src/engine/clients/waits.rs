@@ -62,10 +62,13 @@ impl Engine {
             let Some(mut wait) = self.clients.barriers.waits.of_clients.remove(&number) else {
                 continue;
             };
-            // Once this folder has shown the entry, its part is done, and only the other nodes are waited for.
+            // Once this folder has shown the entry, its part is done, and only the other nodes are waited for. A second
+            // look could say no again, as after a rejected deletion, and undo what was already achieved.
             let state = if wait.here { Shown::Yes } else { self.shows(&mut wait.goal, progress)? };
             wait.here = matches!(state, Shown::Yes);
             match state {
+                // `is_elsewhere`: every other node that was asked has confirmed. Otherwise a client that waits for all
+                // hosts would go on while one of them has stale files.
                 Shown::Yes if wait.is_elsewhere() => {
                     let index = wait.goal.index;
                     wait.answer(Answer::Placed(index));
@@ -99,6 +102,7 @@ impl Engine {
         let progress = self.folder_progress()?;
         let state = self.shows(&mut goal, progress)?;
         let response = self.placed_response(&state, &goal)?;
+        // After `NotYet`, the asker gets a second answer as soon as there is one, instead of at its next repetition.
         // The other two answers are final.
         if matches!(state, Shown::NotYet) {
             self.clients.barriers.waits.owe(from, number, goal, self.clock.now_ms);

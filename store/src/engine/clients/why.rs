@@ -112,7 +112,9 @@ impl Engine {
     /// The deletion that ended the last version at a path, if the log has nothing there now.
     fn deleted_at(&mut self, path: &RelPath) -> Result<Option<Deleted>, Fatal> {
         // A file that becomes ignored leaves the log's tree but stays on the disks. The history shows that as a
-        // deletion by whichever node proposed it first, which would mislead here.
+        // deletion by whichever node proposed it first, which would mislead here. If the disk certainly has nothing
+        // there, the deletion is reported even under an ignore rule. The path is tried as a directory, so that rules
+        // for directories match too.
         let is_ignored =
             self.disk.folder.look(path).may_exist() && self.ignored_here(path, true)?.is_some();
         if is_ignored || self.index.resolve(path)?.is_some() {
@@ -142,7 +144,8 @@ impl Engine {
         self.ignore_reasons(path, is_directory, &mut reasons)?;
         let is_file = stat.is_surely(|stat| stat.kind == folder::Kind::File);
         // SQLite databases and their side files (journals) do not wait for their close, so being open explains nothing.
-        // The daemon is confined, so the client looks up which programs have the file open.
+        // The daemon is confined, so the client looks up which programs have the file open. Only a regular file is
+        // opened for the test.
         if is_file && self.is_open(path) && !self.is_side_file(path) && !self.is_database(row)? {
             reasons.push(Reason::Open { by: Vec::new(), hidden: true });
         }
@@ -158,7 +161,8 @@ impl Engine {
                 reasons.push(work.reason.clone());
             }
         }
-        // A missing leader matters only to a path with a change to commit.
+        // A missing leader matters only to a path with a change to commit. `is_unsettled`: the disk may have something
+        // at this row that the log lacks.
         if row.is_some_and(|id| self.pending.is_unsettled(id)) && !self.knows_leader() {
             reasons.push(Reason::NoLeader);
         }
@@ -166,7 +170,8 @@ impl Engine {
             Some(id) if self.has_changed(id, &stat)? => {
                 reasons.push(Reason::ChangedSince);
             }
-            // The file has no row, and nothing above explains that: the watcher has not reported it.
+            // The file has no row, and nothing above explains that: the watcher has not reported it. The root is
+            // exempt, since its row was left out above. If the look has failed, there may be no file to report.
             None if stat.surely_exists() && !path.is_root() && reasons.is_empty() => {
                 reasons.push(Reason::NotSeen);
             }

@@ -103,6 +103,7 @@ impl Engine {
         }
         if state.position.index > self.index.position().index {
             // Compared when this node has applied that entry. For an earlier position, it has no digest any more.
+            // Only one report of each member is kept, and such a one would displace one that can still be compared.
             self.cluster.comparison.hear(from, state);
         }
         Ok(())

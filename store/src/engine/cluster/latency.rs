@@ -22,6 +22,8 @@ impl Engine {
     /// Begins to follow the edit that a sighting has just put into the outbox, if any. `before` is the last row that
     /// was in the outbox before the sighting.
     pub(in crate::engine) fn follow_edit(&mut self, before: Option<LocalId>) {
+        // If the last row is still `before`, the sighting has queued nothing. That older edit would be timed from now,
+        // and so too short.
         if let Some(row) = self.pending.queued().next_back().filter(|row| Some(*row) != before) {
             self.metrics.latency.follow(row, self.clock.now_ms);
         }

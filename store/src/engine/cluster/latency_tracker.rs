@@ -57,6 +57,7 @@ impl LatencyTracker {
     /// These rows are in the log. Returns whether the followed edit is among them; then these nodes have to
     /// place it.
     pub(super) fn landed(&mut self, rows: &[LocalId], index: Index, peers: &[NodeId]) -> bool {
+        // A second edit of the row may land while the first is followed. It must not move the goal to a later entry.
         let is_it = |followed: &&mut FollowedEdit| {
             followed.landed.is_none() && rows.contains(&followed.row)
         };

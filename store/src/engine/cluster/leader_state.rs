@@ -35,9 +35,13 @@ pub(in crate::engine) struct LeaderState {
 impl LeaderState {
     /// Notes the present leader, or that there is none.
     pub(super) fn set(&mut self, leader: Option<NodeId>, now_ms: u64) {
+        // Only the loss itself counts. If each report of no leader did, the time without one would begin again, and
+        // clients would not be answered.
         if self.leader.is_some() && leader.is_none() {
             self.lost_ms = now_ms;
         }
+        // When one leader directly follows another, `lost_ms` is that of an old loss. Neither that nor a short election
+        // may excuse a dead node, which would delay what waits for it.
         if self.leader.is_none() && leader.is_some() && self.lost_for_ms(now_ms) >= OUTAGE_MS {
             self.reconnecting_until_ms = now_ms + RECONNECT_MS;
         }

@@ -54,6 +54,7 @@ impl Engine {
         let root = self.disk.state.dir()?;
         let former = files_called(&root, PREFIX)?;
         let name = Name::made(format!("{PREFIX}{}.{}", order.at_ms, u8::from(is_for_all)));
+        // This order is stored already, and `write_new` would fail on its name.
         if former.contains(&name) {
             return Ok(());
         }
@@ -102,6 +103,7 @@ impl Engine {
 
     /// Takes an order that another node distributes, unless this node has the same or a later one.
     pub(in crate::engine) fn ordered(&mut self, order: &Order) -> Result<(), Fatal> {
+        // Orders are repeated. An old pause that arrives after the order to resume would stop this node again.
         if order.at_ms > self.cluster.pause.order.at_ms {
             let mut order = order.clone();
             cut(&mut order.node);
@@ -119,6 +121,7 @@ impl Engine {
         }
         let silent: Vec<_> = self.peers().into_iter().filter(|peer| !told.contains(peer)).collect();
         self.cluster.pause.next_ms = self.clock.now_ms + TELL_MS;
+        // While a member has not answered, an order to resume is repeated too, or that member would stay paused.
         if silent.is_empty() && !self.cluster.pause.is_on() {
             // All members have resumed, and later ones join without a pause. An order to pause is kept up instead,
             // since a member that joins has to get it too.

@@ -2,8 +2,9 @@
 //!
 //! They share the connection with the pages of a state ([`crate::engine::ENGINE_TAG`]): each node receives them in
 //! order, and a broken connection loses them, so senders repeat them. A request changes nothing on the node that
-//! answers it, except for a person's order to all nodes, or decision about a hold or a snapshot. The longest message of the
-//! connection bounds a request, and [`pickbox_types::why`] bounds the texts of a response.
+//! answers it, except for a person's order to all nodes or decision about a hold or a snapshot, and a mirror's
+//! sign-off. The longest message of the connection bounds a request, and [`pickbox_types::why`] bounds the texts of a
+//! response.
 
 use pickbox_raft_core::ids::Index;
 use pickbox_types::content_id::ContentId;

@@ -117,6 +117,7 @@ impl PeerStatusCache {
     }
 
     /// The status of a node, if it answered the last request.
+    /// With an open request, or after the node was unreachable, the last one may be of a former run and release.
     pub(in crate::engine) fn current(&self, id: NodeId) -> Option<&NodeStatus> {
         let known = self
             .known
@@ -128,6 +129,8 @@ impl PeerStatusCache {
     /// Whether a node was asked, can be reached, and has not reported since a time.
     pub(in crate::engine) fn is_awaited(&self, id: NodeId, since_ms: u64) -> bool {
         self.known.get(&id).is_some_and(|known| {
+            // The caller holds work back for the answer. That would be in vain if no request is open or the node cannot
+            // be reached, and needless if a recent status is here.
             let is_old = known.heard.as_ref().is_none_or(|(heard_ms, _)| *heard_ms < since_ms);
             known.asked_ms.is_some() && !known.is_unreachable && is_old
         })

@@ -49,6 +49,8 @@ impl Engine {
 
     /// Whether a client waits for a leader.
     pub(in crate::engine) fn awaits_quorum(&self) -> bool {
+        // Its write is queued, is a transaction whose large contents have yet to reach a majority, or is in the
+        // proposal. An idle node gets ticks only while this holds, so a case left out would never be answered.
         let waits = !self.outbound.api_writes.is_empty() || self.clients.drafts.await_majority();
         !self.knows_leader() && (waits || self.has_writes_in_flight())
     }

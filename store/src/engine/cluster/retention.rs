@@ -23,6 +23,7 @@ impl Engine {
     /// those that make a list too long. Before [`Level::RULES`], these are the oldest.
     pub(in crate::engine) fn retention_tick(&mut self, wall_ms: u64) -> Result<(), Fatal> {
         // One node suffices to propose, and it has to have applied the log.
+        // Until the start has replayed it (`is_live`), rows would be chosen from an outdated list.
         if !self.cluster.quorum.leads
             || !self.is_live()
             || self.clock.now_ms < self.cluster.retention.next_ms
@@ -36,10 +37,12 @@ impl Engine {
         // confirmed this clock, and they are asked only if something is old enough to go.
         let is_trusted = self.clock.now_ms < self.cluster.retention.trusted_until;
         let by_age = is_old && is_trusted;
+        // That is an old version, or an old row of the exact past, which would otherwise never expire by age.
         if !is_trusted && (is_old || self.index.oldest_change_ms()?.is_some_and(|ms| ms < old)) {
             self.ask_for_clocks()?;
         }
         let total = folder::Space::of(&self.disk.staging).ok().map(|space| space.total);
+        // A file system may report a size of zero. That counts as unknown, since a limit of no rows would remove all.
         let rows_max = rows_max(total.filter(|total| *total > 0));
         #[cfg(test)]
         let rows_max = self.cluster.retention.told_rows_max.unwrap_or(rows_max);

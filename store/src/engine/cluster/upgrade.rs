@@ -40,6 +40,7 @@ impl Engine {
 
     /// Raises the level of a new cluster, without a request, to the newest one that all its members know.
     pub(in crate::engine) fn raise_at_start(&mut self) -> Result<(), Fatal> {
+        // While the start replays the log (not `is_live`), the level and the members in the index may be outdated.
         if !self.cluster.upgrade.is_founding || !self.is_live() {
             return Ok(());
         }
@@ -50,6 +51,8 @@ impl Engine {
             self.cluster.upgrade.is_founding = false;
             return Ok(founding_mark::remove(&self.disk.state, newest)?);
         }
+        // Without a leader nothing can be committed. This runs in every pass, so the interval keeps requests from
+        // piling up.
         if !self.knows_leader() || self.clock.now_ms < self.cluster.upgrade.next_try_ms {
             return Ok(());
         }
@@ -62,6 +65,7 @@ impl Engine {
     /// Whether a new cluster of one is about to reach the newest level. Requests that depend on the level wait for
     /// that, unless the node may not propose: then they would wait for as long as it is halted.
     pub(in crate::engine) fn is_raising_alone(&self) -> bool {
+        // A node that still replays its log may not propose either, but that ends by itself, so requests wait for it.
         self.level_to_come().is_some() && (!self.is_live() || self.may(Activity::Propose))
     }
 
@@ -79,6 +83,8 @@ impl Engine {
     /// The level that a new cluster of one will reach without a request.
     pub(in crate::engine) fn level_to_come(&self) -> Option<Level> {
         let Rules { level, newest } = self.rules();
+        // Only the founder raises the level unasked, and only alone is it sure to succeed: another member may be silent
+        // or run an older release. Files and requests would then wait for a level that does not come.
         let will_rise = self.cluster.upgrade.is_founding
             && level < newest
             && self.me == Members::FOUNDER
@@ -105,7 +111,8 @@ impl Engine {
     }
 
     /// Raises the level if all members have just reported that they know a higher one. A member that does not know it
-    /// would stop replicating at that entry.
+    /// would stop replicating at that entry. Even a recent report does not count if the node is `silent`: it was
+    /// unreachable since, or has not answered the last request, so it may have restarted with an older release.
     pub(in crate::engine) fn raise_level(&mut self, request: Request, others: &[PeerReport]) {
         // An older answer may come from a former run of the node, which may have been downgraded since.
         let told = |other: &PeerReport| match &other.vitals {

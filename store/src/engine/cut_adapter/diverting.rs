@@ -128,6 +128,7 @@ impl Engine {
     /// Whether a look is left to the next cut. An ignore file is not, unless its directory is new: the log cannot take
     /// the file before the cut brings that directory.
     fn is_look_diverted(&self, look: &Observation) -> Result<bool, Fatal> {
+        // A look at the quarantine has no path of the folder, and no cut would ever take it up.
         if look.place != Place::Folder || !self.cuts.covers(&look.path) {
             return Ok(false);
         }
@@ -158,7 +159,8 @@ impl Engine {
         };
         for (name, stat) in looks {
             let row = parent.map_or(Ok(None), |parent| self.row_at(parent, &name))?;
-            // After a restart, only the walk finds a new file that was still unsent when cuts began.
+            // After a restart, only the walk finds a new file that was still unsent when cuts began. Its row matches
+            // the disk, so without a mark it would never be sent.
             let was_sent = row.as_ref().is_some_and(|(_, row)| row.base.is_some());
             let suspicion = match row.and_then(|(id, row)| Some((id, row.seen?))) {
                 _ if may_have_been_queued(&stat) => Suspicion::Written,
@@ -166,9 +168,10 @@ impl Engine {
                 Some((id, seen)) if self.lifecycle.racy.has(id, &seen) || was_busy(&seen) => {
                     Suspicion::Written
                 }
-                // The log has it, and its row knows its content. A file with several names is marked by the first scan
-                // anyway: the cuts learn its names only by looking at them, and need them since a write raises an event
-                // for just one.
+                // The log has it, and its row knows its content; without that, equal times would prove nothing. Marking
+                // such files too would make each walk cost a survey of the whole service. A file with several names is
+                // marked by the first scan anyway: the cuts learn its names only by looking at them, and need them
+                // since a write raises an event for just one.
                 Some((_, seen))
                     if was_sent
                         && seen.body.is_some()
@@ -190,14 +193,16 @@ impl Engine {
         id: LocalId,
         row: &Placed,
     ) -> Result<bool, Fatal> {
-        // A row in flight still needs the outcome of its proposal.
+        // The first test only saves work. An ignore file is sent singly, and a cut leaves it out, so a diverted one
+        // would never be sent. A row in flight still needs the outcome of its proposal.
         if !self.cuts.are_on() || is_ignore_file(&row.name) || self.pending.is_in_flight(id) {
             return Ok(false);
         }
         let Some(path) = self.path_of_row(id)? else { return Ok(false) };
         let logged = row.base.as_ref().map_or(Ok(None), |base| self.index.path_of(base.id))?;
-        // The path in the log decides: moving a file out of the service changes the service, and only a cut may do that.
-        // An ignored row is no part of any cut, and one that is being placed is an exception.
+        // The path in the log decides: moving a file out of the service changes the service, and only a cut may do
+        // that. An ignored row is no part of any cut, so its work would never be done. And if one that is being placed
+        // were diverted, the next cut would undo a client's write or a scrub's repair.
         if !self.cuts.covers(logged.as_ref().unwrap_or(&path))
             || self.is_ignored_row(id, row)?
             || self.is_being_placed(row)?
@@ -244,7 +249,10 @@ impl Engine {
         else {
             return Ok(false);
         };
+        // A file whose content is not known may have a change of the service, which placing would displace.
         let Actual::Known(actual) = self.actual(row)? else { return Ok(false) };
+        // These three decisions mean that the disk has a change to send: the service has made, changed or deleted the
+        // file.
         Ok(!matches!(
             reconcile(self.agreed(base.id)?.as_ref(), Some(base), Some(&actual)),
             Decision::Create | Decision::Propose(_) | Decision::Delete
@@ -254,6 +262,8 @@ impl Engine {
     /// Leaves a file of the log to the next cut instead of placing it, if it is in a directory with cuts. Returns
     /// whether it is.
     pub(in crate::engine) fn divert_file(&mut self, file: FileId) -> Result<bool, Fatal> {
+        // `to_place` has the writes of clients and the repairs of scrubs, which the next cut would undo if they were
+        // not placed.
         if !self.cuts.are_on() || self.cuts.to_place.contains_key(&file) {
             return Ok(false);
         }
@@ -295,10 +305,12 @@ impl Engine {
         change: &Change,
         touched: &[Touched],
     ) -> Result<(), Fatal> {
+        // This only saves work. If the entry has removed the last service, its cuts (`has_turns`) still have to end.
         if self.index.services().all().is_empty() && !self.cuts.has_turns() {
             return Ok(());
         }
         self.step_cuts(CutEvent::ServicesChanged)?;
+        // Only the writer takes cuts. A standby places all files as usual.
         let records =
             self.index.services().all().iter().filter(|record| {
                 record.cut_turn().is_some() && self.writers.is_own(&record.directory)
@@ -317,7 +329,8 @@ impl Engine {
                     // The version came from this disk, and supersedes one that waited to be placed.
                     self.cuts.to_place.remove(&touch.id);
                 } else if begins_cuts && change.ops.get(touch.op).is_some_and(is_from_disk) {
-                    // Placing it would overwrite what the service has done since.
+                    // Placing it would overwrite what the service has done since. A client's write in the same change
+                    // is not from the disk, and has to be placed.
                     self.mark_uneven(path.clone());
                 } else {
                     // A client has written it. The mark lets the next cut correct the log if it cannot be placed.
@@ -338,10 +351,13 @@ impl Engine {
         let inbound = &self.inbound;
         let now_ms = self.clock.now_ms;
         self.cuts.to_place.retain(|file, since_ms| {
-            // Nor does the time count in which a file is not stuck, or only waits for its content.
+            // Nor does the time count in which a file is not stuck, or only waits for its content. Such a file will be
+            // placed, and giving up on it would let the next cut undo the write.
             if let None | Some(WaitReason::Content(_)) = inbound.stuck.get(*file) {
                 *since_ms = now_ms;
             }
+            // A file that has left `unplaced` is in the folder. One that stays stuck is given up, since no cut of any
+            // service begins while it is listed here.
             inbound.unplaced.since_of(*file).is_some() && now_ms < *since_ms + PLACING_MS
         });
     }

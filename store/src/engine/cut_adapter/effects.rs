@@ -126,7 +126,8 @@ impl Engine {
         self.tell_watcher_services();
         self.ask_watch(WatchRequest::Rescan(directory.clone()));
         self.clients.barriers.flushes.begin_again_at(directory);
-        // Only while this host is the writer is its disk newer than the log. Otherwise the usual comparison decides.
+        // Only while this host is the writer is its disk newer than the log. Otherwise the log may have the versions of
+        // the next writer, and this disk's files are no edits of those. The usual comparison then decides.
         if self.writers.is_own(directory) {
             uneven.iter().try_for_each(|path| self.take_as_edit_of_log(path))?;
         }
@@ -147,6 +148,8 @@ impl Engine {
     /// row does not say so. Without it as the base, the file would conflict with its own former version.
     fn take_as_edit_of_log(&mut self, path: &RelPath) -> Result<(), Fatal> {
         let mut seen = self.rows().at_path(path)?.and_then(|(_, row)| row.seen);
+        // A row that has seen the file keeps what it saw. Sockets, devices and the like (`Special`) are never
+        // replicated, and get no row.
         if seen.is_none()
             && let Found::Present(stat) = self.disk.folder.look(path)
             && stat.kind != Kind::Special
@@ -172,6 +175,7 @@ impl Engine {
             && let Some(agreed) = self.agreed(file)?
         {
             // A file of the log is the base of one row only. After a rename, the row at its former path still has it.
+            // That row would then propose to delete the file, or to rename it back.
             if let Some(other) = self.row_of(file)?.filter(|other| *other != id)
                 && let Some(row) = self.row(other)?
             {

@@ -53,6 +53,8 @@ impl Engine {
     /// Whether a part of a cut can be proposed now: a majority holds its files, no other proposal is in flight, the log
     /// is replayed, and no halt forbids it.
     pub(super) fn has_cut_to_propose(&self) -> bool {
+        // A cut moves on only when its part is applied, so with a proposal in flight the same part could be sent twice.
+        // `is_live` is only defensive: no cut is taken before the log is replayed.
         self.cuts.sending.has_part_ready()
             && self.outbound.in_flight.is_none()
             && self.is_live()

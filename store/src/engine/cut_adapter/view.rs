@@ -44,8 +44,10 @@ impl CutView for Engine {
         match condition {
             Condition::Live => self.is_live(),
             Condition::MaySend => {
-                // Before the first scan, changes from the time without a daemon are unknown. And without the text of all
-                // ignore rules, a cut could carry files that have to stay on this host.
+                // Before the first scan, changes from the time without a daemon are unknown. A halt that stops flushes
+                // means that the folder or the agreed tree is the wrong one, or that no entry is applied, so a cut
+                // would be false or never land. And without the text of all ignore rules, a cut could carry files that
+                // have to stay on this host.
                 self.has_scanned() && self.may(Activity::Flush) && !self.misses_rules()
             }
             Condition::Adopting => self.lifecycle.adoption.is_some(),
@@ -140,8 +142,9 @@ impl CutView for Engine {
         if known.is_none() {
             self.inherit_at(dir.path(), &mut seen)?;
         }
-        // A cut cannot leave an entry for later. Rather than send it with an unknown owner or outdated attributes, the
-        // attempt fails.
+        // A cut cannot leave an entry for later. Rather than send it with an account whose name is not known yet
+        // (`lacks_names`), or with outdated attributes because the daemon may not read them (`is_denied`), the attempt
+        // fails.
         Ok(if seen.lacks_names() || read.is_denied { Err(Obstacle::Unreadable) } else { Ok(seen) })
     }
 

@@ -54,10 +54,13 @@ impl Step<'_> {
 
     /// Takes one step of the attempt, or begins one.
     fn step_cut(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
-        // An attempt relies either on a pause or on the service having ended, so it cannot survive a change of that.
+        // An attempt relies either on a pause or on the service having ended, so it cannot survive a change of that: it
+        // would copy a restarted service without a pause, or wait for a supervisor that is gone.
         let is_outdated =
             self.has_turn_ended(service) != service.is_at_rest() || !self.may_cut(service);
         let Some(attempt) = &mut service.attempt else { return self.begin_attempt(service) };
+        // A late pause must not hold up the database for long. But once it has begun, the locks stay until the job has
+        // secured the database, because a process outside the service could still outdate the early copy.
         if !attempt.is_paused && self.now_ms > attempt.prepared_ms + STILL_MS {
             attempt.stillness.clear();
         }
@@ -103,9 +106,11 @@ impl Step<'_> {
                 attempt.may_cover = self.cuts.count;
                 self.begin_pause(service);
             }
+            // The supervisor has said that it cannot pause the service. Without a pause, the copies may mix moments.
             Phase::Prepared if service.supervisor.can_pause == Some(false) => {
                 return Err(Interruption::NoPause);
             }
+            // A pause can only be asked for as the answer to a message, so one has to be waiting.
             Phase::Prepared if service.supervisor.is_ready() => {
                 service.supervisor.answer(PauseAnswer::Pause(attempt.number));
                 attempt.phase = Phase::Pausing;
@@ -133,8 +138,12 @@ impl Step<'_> {
     fn may_cut(&self, service: &ServiceCuts) -> bool {
         // A cut would undo a client's write or a scrub's repair that is not in the folder yet.
         let awaits_placing = !self.cuts.to_place.is_empty();
-        // Cuts are being turned on or off, so the log may not take one.
+        // Cuts are being turned on or off, and the log refuses a cut while they are off.
         let is_switching = service.switch.is_under_way();
+        // `MaySend` is false in three cases. Before the first scan has ended, the changes from the time without a
+        // daemon have no marks, so the cut would lack them. While the text of an ignore file is missing, it could carry
+        // private files. And during a halt that stops flushes, such as a missing folder, it would be false or never
+        // land.
         self.view.meets(Condition::MaySend) && !awaits_placing && !is_switching
     }
 
@@ -158,6 +167,8 @@ impl Step<'_> {
             return Ok(());
         }
         let is_at_rest = self.has_turn_ended(service);
+        // A running service needs a waiting message of its supervisor, whose answer asks for the open files. One at
+        // rest has no supervisor to wait for.
         if !is_at_rest && !service.supervisor.is_ready() {
             return self.await_supervisor(service);
         }
@@ -182,6 +193,8 @@ impl Step<'_> {
             .resolve(&parent)?
             .map_or(Ok(None), |id| self.view.rows().file_of(id))?;
         let is_parent_logged = file.is_some() && file == self.view.index().resolve(&parent)?;
+        // Without the second test, the cut that deletes the service's directory could wait for a parent that is gone
+        // too.
         Ok(!is_parent_logged && self.view.folder().look(directory).surely_exists())
     }
 
@@ -252,7 +265,6 @@ impl Step<'_> {
     ) -> Result<(), Interruption> {
         if !service.is_paused() {
             // A service whose directory equals the log is not paused for nothing.
-
             if self.differs_from_log(service)? {
                 service.enter(Phase::Prepared);
             } else {
@@ -282,7 +294,9 @@ impl Step<'_> {
             && has_commits(&service.draft)
         {
             // A process outside the service is not paused. It may have written a file after the survey, and committed a
-            // row for it before the database was copied. A second survey adds such files.
+            // row for it before the database was copied. A second survey adds such files. The cut would otherwise have
+            // the row without its file. Only a draft with a changed database (`has_commits`) can have such a row. And
+            // `only_adds` allows one such survey, or the pause would never end.
             attempt.only_adds = true;
             self.ask_for_marks(service, Phase::Marking);
         } else {
@@ -302,7 +316,8 @@ impl Step<'_> {
                 None => self.end_pause(service)?,
             },
             // The survey found no change, but there are new marks. A file may have been renamed before the survey
-            // reached it, so a flush needs a pause after all.
+            // reached it, so a waiting flush (`is_urgent`) needs a pause after all. Otherwise it would succeed although
+            // the log lacks an earlier write.
             (false, true) if directory.is_urgent() => service.enter(Phase::Prepared),
             // The log needs nothing, so only the rows are updated. New marks wait for the next attempt.
             (false, _) => self.land_draft(service),
@@ -326,7 +341,8 @@ impl Step<'_> {
 
     /// Goes on with a draft for which the directory stood still until all of it was secured.
     pub(super) fn end_pause(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
-        // If the folder was moved, deleted or covered by a mount, the draft may not be what the service sees.
+        // If the folder was moved, deleted or covered by a mount, the draft may not be what the service sees, and the
+        // cut could delete or revert its files on all hosts.
         if self.view.folder().whereabouts() != Whereabouts::Here {
             return Err(Interruption::Circumstances);
         }
@@ -367,8 +383,13 @@ impl Step<'_> {
         let Err(why) = result else { return Ok(()) };
         let now_ms = self.now_ms;
         self.effect(CutEffect::LogFailure(service.directory.clone(), format!("{why:?}")));
-        // Peers may still read the copies of a cut that was being sent, so those are not used again. Nor is a copy that
-        // still needs work after the pause, such as applying a write-ahead log: it is valid only with that pause.
+        // The next attempt must not reuse these copies:
+        // - All, after a failure in `Finishing`. A copy whose completion has failed there can look finished, although
+        //   it mixes two moments or has half of a write-ahead log applied.
+        // - All, after a failure in `Sending`. Peers may still read them, and the next job would update them.
+        // - In any phase, one that still needs work after the pause (`is_unfinished`), such as applying a write-ahead
+        //   log. It is valid only with that pause.
+        // In `Announcing` and `Sealing`, all copies are complete and none is offered yet, so they stay.
         let is_late = matches!(service.phase(), Some(Phase::Finishing(_) | Phase::Sending));
         service.draft.unsecure(|secured: &Secured| is_late || secured.is_unfinished());
         // Without an attempt, it is the supervisor's silence that has failed, and that concerns all flushes so far.
@@ -390,8 +411,9 @@ impl Step<'_> {
                 return Ok(());
             }
             Interruption::File(path, Obstacle::Changed) => {
-                // The file changed after the pause, so it was not copied whole in it. Otherwise the service was
-                // paused, and only another process can have changed it.
+                // After the pause (`is_late`), only a file that was not copied whole in it can change, so for a while
+                // all are, or each cut would be spoiled again. In the pause, only a process outside the service can
+                // have changed it, and whole copies would not help.
                 if is_late {
                     service.habits.careful_until_ms = now_ms + CAREFUL_MS;
                 }
@@ -410,6 +432,7 @@ impl Step<'_> {
             }
         };
         service.pace.failed(now_ms);
+        // A few failures are only retried. Giving up at once would fail flushes, or end cuts, for a passing cause.
         if service.pace.keeps_failing() {
             self.fall_back_or_stall(service, Trouble { kind, files }, covers)?;
         }

@@ -96,7 +96,10 @@ impl Step<'_> {
         }
         for ino in service.doubts.wanted(occasion).collect::<Vec<_>>() {
             // A file counts as asynchronous if its process uses such I/O for anything. But SQLite writes synchronously,
-            // so a flush need not read a whole database for that.
+            // so a flush need not read a whole database for that. `stamps` has the databases with a write-ahead log in
+            // their last cut. The exemption is only for a flush, which can come often; the end of a service must be
+            // exact. And it is not for `IoMode::Direct`, which is known of the file itself, so that its writes can
+            // really be queued.
             let is_database = |(_, path): &(_, RelPath)| service.habits.stamps.contains_key(path);
             let is_exempt = occasion == Occasion::Flush
                 && service.doubts.mode_of(ino) == Some(IoMode::Asynchronous)
@@ -146,7 +149,9 @@ impl Step<'_> {
         let content_under_same_times = row
             .filter(|row| row.seen.as_ref().is_some_and(|seen| seen.stat.same_to_ctime(stat)))
             .and_then(|row| row.content());
-        // Doubts are not stored. After a restart, only its recent times show that a file may still have queued writes.
+        // Doubts are not stored. After a restart, only its recent times show that a file may still have queued writes;
+        // taken for idle, it would not be reread in the pauses, and cuts could lack those writes. Once this run follows
+        // its queue (`has_queue`), the same times must not count as new again, or the readings would not become rarer.
         let is_recent =
             !service.doubts.has_queue(stat.ino) && !is_long_unchanged(self.view.folder(), stat);
         let change = match content_under_same_times {

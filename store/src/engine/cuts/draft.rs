@@ -72,6 +72,7 @@ impl DraftBytes {
             }
             Self::Secured(secured) => Self::Wanted(Some(secured)),
             Self::Wanted(earlier) => Self::Wanted(earlier),
+            // The survey calls this only if it could not confirm that the file still has the bytes of its origin.
             Self::Known => Self::Wanted(None),
         }
     }
@@ -90,7 +91,8 @@ impl DraftEntry {
         )
     }
 
-    /// Whether the pause has to look at it again, even if it is closed and has no mark.
+    /// Whether the pause has to look at it again, even if it is closed and has no mark. Otherwise the cut could have
+    /// its bytes from before the pause, beside those of other files from the pause.
     pub(super) fn is_in_doubt(&self) -> bool {
         match &self.bytes {
             DraftBytes::Known => false,

@@ -66,6 +66,7 @@ impl Step<'_> {
         let changed =
             service.draft.present().filter(|(_, entry)| entry.seen.stat.kind == Kind::File);
         let changed: Vec<_> = changed.filter(|(_, entry)| entry.has_new_bytes()).collect();
+        // Only a database is kept in order with the files beside it. Other files, sent singly, would mix moments.
         let Some((database, _)) = changed.iter().find(|(path, _)| self.is_sqlite_file(path)) else {
             return Ok(None);
         };
@@ -77,6 +78,7 @@ impl Step<'_> {
                 return Ok(None);
             }
         }
+        // A file that is open for writing can be overwritten at any time, although this draft does not show it.
         if self.open_beside(service, database)?.is_some() {
             return Ok(None);
         }
@@ -106,7 +108,8 @@ impl Step<'_> {
             paths.extend(self.rows_of_inode(service, *ino)?.into_iter().map(|(_, path)| path));
         }
         for path in paths.into_iter().filter(|path| path != database) {
-            // A lock file is open all the time, but stays empty, so it has no writes to lose.
+            // A lock file is open all the time, but stays empty, so it has no writes to lose, and must not cost the
+            // service its fallback. A file that cannot be examined counts as not empty.
             let is_empty = self.view.folder().look(&path).is_surely(|stat| stat.size == 0);
             if !is_empty && content_of(self.view.index().record_at(&path)?.as_ref()).is_some() {
                 return Ok(Some(path));
@@ -141,6 +144,8 @@ impl Step<'_> {
                 }
                 _ => false,
             };
+            // The database could arrive with the wrong version of an overwritten file, and a second database would be
+            // from another moment.
             if is_overwritten || self.view.may_be_database(id)? {
                 return Ok(Some(path));
             }
@@ -196,7 +201,8 @@ impl Step<'_> {
         if !record.hosts.contains_key(&turn.node) {
             return;
         }
-        // Old changes alone are not enough: a large cut may simply take long.
+        // Old changes alone are not enough: a large cut may simply take long. Nor are failures alone, while a takeover
+        // would lose only recent changes. Either would keep the standbys from taking over for no reason.
         let is_stale = service.pace.keeps_failing()
             && service.draft.since_ms.is_some_and(|since_ms| now_ms >= since_ms + STALE_CUT_MS);
         let trouble = match record.stale_turn() {

@@ -150,7 +150,8 @@ impl Step<'_> {
     pub(super) fn review_holds(&mut self) {
         let mut all = std::mem::take(&mut self.cuts.holds.0);
         for (directory, guards) in &mut all {
-            // A cut on its way may bring the new files, or the pin, so the decision waits for it.
+            // A cut on its way may bring the new files, or the pin, so the decision waits for it. Otherwise an ordinary
+            // update would raise an alarm, or one loss would be pinned twice.
             let phase = self.cuts.services.get(directory).and_then(|service| service.phase());
             let is_sending = matches!(phase, Some(Phase::Sending));
             // It also waits for a cut that is being prepared, which takes long on a slow disk. But cuts can keep
@@ -160,6 +161,7 @@ impl Step<'_> {
             if guards.committed.review_ms().is_some_and(|due_ms| due_ms <= self.now_ms)
                 && !is_sending
                 && !awaits_cut
+                // A new pin would replace the one that the log does not have yet, and leave that loss unprotected.
                 && guards.late_pin.is_none()
                 && let Some(change) = guards.committed.review(
                     ServiceKey::of(directory),
@@ -207,7 +209,8 @@ impl Step<'_> {
                     let moved = self.former_file(from.clone())?.zip(from);
                     moved.map(|((file, _), from)| (path, ArrivalSource::Moved { file, from }))
                 }
-                // A small file that is written again with the same bytes only gets a new time.
+                // A small file that is written again with the same bytes only gets a new time. If the path has an
+                // arrival already, that one stays: it says where the file came from.
                 files::Step::Attributes(path, _) if !arrivals.contains_key(path) => self
                     .former_file(origins.of(path))?
                     .and_then(|(_, record)| FileContent::of(&record.body))
@@ -274,7 +277,8 @@ impl Step<'_> {
                 files::Step::Remove(_) => {
                     terms.deletions == HoldRule::Off || is_packed_on_disk(self.view.folder(), path)
                 }
-                // A file that the service keeps open, such as a database or a log, changes with every cut.
+                // A file that the service keeps open, such as a database or a log, changes with every cut. Counting it
+                // would pin cuts in normal operation.
                 files::Step::Put { content: CutContent::File(new), .. } => new.is_open,
                 _ => false,
             };

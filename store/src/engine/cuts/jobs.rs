@@ -126,7 +126,8 @@ impl Step<'_> {
         let access = service.supervisor.open.get(&stat.ino).map(|file| file.access);
         let is_closed = access.is_none();
 
-        // Copies go to memory now, which is scarce. So even small files stay in the folder, except empty ones.
+        // Copies go to memory now, which is scarce. So even small files stay in the folder, except empty ones, which
+        // take no memory.
         if is_closed && self.view.meets(Condition::ShortOfSpace) && stat.size > 0 {
             return Some(Shortcut::NoRoom);
         }
@@ -142,7 +143,8 @@ impl Step<'_> {
         // A patch or a clone is cheap without that risk, and after a lost bet none is made for a while.
         let is_worth_a_risk =
             !is_patched && cloning != Cloning::Preferred && self.now_ms >= habits.careful_until_ms;
-        // It is a new file, or was still being appended to in the last pause, or the service has ended.
+        // It is a new file, or was still being appended to in the last pause, or the service has ended. Any other
+        // closed file was overwritten, and probably will be again while it is sent.
         let looks_finished = entry.is_new || habits.growing.contains(path) || service.is_at_rest();
         if is_worth_a_risk && is_closed && looks_finished {
             return Some(Shortcut::Finished);
@@ -150,11 +152,14 @@ impl Step<'_> {
         // Simulated files are small, and have to take this path too.
         let extended_min =
             if self.view.folder().is_simulated() { IN_PLACE_BYTES_MIN } else { EXTENDED_BYTES_MIN };
+        // A write in the middle would fail the comparison after the pause, so the file must be open only for appending.
+        // A small one is copied so quickly that the risk does not pay.
         if is_worth_a_risk && access == Some(WriteAccess::Appends) && stat.size >= extended_min {
             return Some(Shortcut::OnlyGrows);
         }
 
-        // In the first round, an outdated copy is from a failed attempt, and does not show that the file is busy.
+        // `restless` has the files whose early copy the last pause found outdated. In the first round, an outdated copy
+        // is from a failed attempt, and does not show that the file is busy.
         let has_outdated_copy = matches!(entry.bytes, DraftBytes::Wanted(Some(_)));
         let is_later_round = service.attempt.as_ref().is_some_and(|attempt| attempt.rounds > 0);
         if habits.restless.contains(path) || (has_outdated_copy && is_later_round) {
@@ -178,15 +183,19 @@ impl Step<'_> {
         let store = self.view.patches();
         let least =
             if self.view.folder().is_simulated() { IN_PLACE_BYTES_MIN } else { PATCHED_BYTES_MIN };
-        // Patches are stored on the disk, so a full one cannot make any.
+        // The level of the cluster has to allow patches, or older members could not read them, and so has the rule
+        // `defaults`. A single host has nobody to send them to. Patches are stored on the disk, so a full one cannot
+        // make any.
         let has_patches = index.rules().has_patches(&service.directory, index.level())
             && self.view.meets(Condition::HasPeers)
             && !self.view.meets(Condition::ShortOfSpace);
+        // A small file costs little when it is sent whole. The hash tree of a huge one would take too much memory.
         if !has_patches || !(least..=PATCHED_BYTES_MAX).contains(&stat.size) {
             return Ok(None);
         }
         // The row is found by the inode, because the file may have had another name in the last cut.
         let rows = self.view.rows();
+        // `same_inode` rules out the row of a deleted file whose number was used again.
         let row = rows.tables()?.of_inode(stat.ino)?.map_or(Ok(None), |id| rows.get(id))?;
         let own_version = row
             .filter(|row| row.seen.as_ref().is_some_and(|seen| seen.stat.same_inode(stat)))
@@ -322,11 +331,14 @@ impl Step<'_> {
         service.habits.growing.clear();
         for (path, entry) in service.draft.present_mut() {
             let Some(secured) = entry.secured() else { continue };
-            // The service was paused, so a write between survey and copy came from another process. The status says so.
+            // The service was paused, so a write between survey and copy came from another process. So may one from a
+            // process that merely had the file open (`has_other_writer`). The status says so, since the cut can have
+            // half of its work.
             if secured.has_other_writer || !secured.stat.same_content_hint(&entry.seen.stat) {
                 outsiders.push(path.clone());
             }
-            // A cut needs its open files, so it overrides the rule `open=skip`. The admin is told of that.
+            // A cut needs its open files, so it overrides the rule `open=skip`. The admin is told of that, since other
+            // hosts may now show an unfinished file. The copy of a database has only whole commits, so it is none.
             if secured.writer.is_some()
                 && secured.database.is_none()
                 && self.view.index().rules().policy(path.as_bytes(), false).open == OpenFiles::Skip

@@ -33,6 +33,8 @@ impl Step<'_> {
     /// Begins the landing, because the entry that is being applied completes the cut of this directory.
     pub(super) fn cut_landed(&mut self, directory: &RelPath) -> Result<(), Fatal> {
         self.with_service(directory, |step, service| {
+            // In any other phase the draft is not the one that was sent, and the rows would claim bytes that the log
+            // lacks.
             if let Some(Phase::Sending) = service.phase() {
                 step.land_draft(service);
             }
@@ -119,7 +121,8 @@ impl Step<'_> {
     /// Removes the rows at and below a path that the cut has no use for, and forgets what was known of the former file.
     fn clear_path(&mut self, service: &mut ServiceCuts, path: &RelPath) -> Result<(), Fatal> {
         let entry = service.draft.entries.get(path).and_then(Option::as_ref);
-        // The noted state of an SQLite write-ahead log is outdated if the database is gone, replaced or read anew.
+        // The noted state of an SQLite write-ahead log is outdated if the database is gone, replaced or read anew. The
+        // next survey would otherwise judge by it whether there are new commits.
         if entry.is_none_or(|entry| entry.is_new || entry.secured().is_some()) {
             service.habits.stamps.remove(path);
         }
@@ -158,11 +161,14 @@ impl Step<'_> {
         service.habits.forget_sole_name(path, Some(seen.stat));
         self.review_doubt(service, path, entry, content_of(record.as_ref()))?;
         // The row serves as a cache: a file with these times has this content. That is true if the log's content came
-        // from this file or is the one that it was known to have, and if its times would show a further write.
+        // from this file or is the one that it was known to have, and if its times would show a further write. If
+        // either fails, later surveys would trust the row, and the real bytes would never be sent. `Trust::Nothing` is
+        // the mark of a file whose times may hide a write.
         let is_logged = entry.has_new_bytes()
             || content_of(record.as_ref()) == entry.origin.as_ref().map(|origin| origin.content);
         let times_show_writes =
             entry.secured().is_none_or(|secured| secured.trust != Trust::Nothing);
+        // A directory or a symlink has its body from the survey.
         if seen.body.is_none() && is_logged && times_show_writes {
             seen.body = record.map(|record| record.body).filter(|body| seen.has_kind_of(body));
         }

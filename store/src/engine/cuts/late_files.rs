@@ -66,7 +66,8 @@ impl Step<'_> {
             // It is ignored, or was renamed. Then its new name has a mark of its own.
             (_, Found::Absent) => Ok(false),
             // It looks as the first survey found it. But if an outside process had it open then, its times prove
-            // nothing.
+            // nothing. Nor do those of a directory whose whole tree is marked (`is_tree`): a late file can be deep
+            // below.
             (Some(known), Found::Present(now)) if known.same_to_ctime(&now) && !mark.is_tree => {
                 let secured = draft.entries.get(path).and_then(|entry| entry.as_ref()?.secured());
                 Ok(secured.is_some_and(|secured| secured.has_other_writer))
@@ -83,12 +84,15 @@ impl Step<'_> {
         known: Option<Stat>,
         now: Option<Stat>,
     ) -> Result<bool, Interruption> {
+        // Nothing is removed, because a row of the copied database may still name the file.
         let Some(now) = now else { return Ok(false) };
         // A file in place of a directory, or the reverse, cannot be added without removing something that a row may
         // name.
         if known.is_some_and(|known| known.kind != now.kind) {
             return Err(Interruption::File(path.clone(), Obstacle::Changed));
         }
+        // A newer copy of a database could name files that are later still. The first test only checks kind and size,
+        // which saves opening most files.
         Ok(!(may_be_database(&now) && self.is_sqlite_file(path)))
     }
 }

@@ -109,14 +109,15 @@ impl Cuts {
         self.directories.values_mut().find(|directory| path.is_within(&directory.path))
     }
 
-    /// Whether a service is paused.
+    /// Whether a service is paused. The engine must then not put off the watcher's reports, which the pause waits for.
     pub(super) fn is_pausing(&self) -> bool {
         self.services
             .values()
             .any(|service| service.attempt.as_ref().is_some_and(|attempt| attempt.is_paused))
     }
 
-    /// Whether the next pass has work even without an event.
+    /// Whether the next pass has work even without an event. These three phases do a limited share in each pass, and
+    /// nothing else would wake the engine for the rest. All others wait for a job, a message or a time.
     pub(super) fn has_work(&self) -> bool {
         self.services.values().any(|service| {
             matches!(
@@ -126,7 +127,8 @@ impl Cuts {
         })
     }
 
-    /// The number of paths that wait for a cut. An attempt under way counts as one at least.
+    /// The number of paths that wait for a cut. An attempt under way counts as one at least, or the node would seem to
+    /// have sent everything while an attempt with a draft that is still empty looks for changes.
     pub(super) fn pending_count(&self) -> usize {
         let drafted: usize = self
             .services
@@ -210,7 +212,8 @@ impl Cuts {
         !self.services.is_empty()
     }
 
-    /// Whether the next cut may find changes at a path.
+    /// Whether the next cut may find changes at a path. A check of the folder must then not take a difference from the
+    /// log for damage.
     pub(super) fn may_find_changes(&self, path: &RelPath) -> bool {
         self.directories().any(|top| path.is_within(top) && self.unsent_since_ms(top).is_some())
     }
@@ -276,20 +279,25 @@ impl Cuts {
     /// Whether an attempt is called for: by a flush, by new marks, or by the draft that a failed attempt has left.
     fn has_changes_to_cut(&self, service: &ServiceCuts) -> bool {
         self.directories.get(&service.directory).is_some_and(|noted| {
+            // A flush needs one even without marks, since writes can raise no event. A failed attempt has taken the
+            // marks into its draft, so without the last test its changes would stay unsent until the next write.
             noted.is_urgent() || noted.marked_ms.is_some() || service.draft.since_ms.is_some()
         })
     }
 
     /// When [`CutEvent::Pass`] is due without another event.
     pub(super) fn deadline(&self, now_ms: u64) -> Option<u64> {
+        // These wait for things that bring no event of their own, such as a checkpoint, a timeout or the interval
+        // between cuts. Without a tick they would stand still on an idle node.
         let is_busy = |service: &ServiceCuts| {
             service.switch.is_under_way()
                 || service.attempt.is_some()
                 || self.has_changes_to_cut(service)
         };
         let answers = self.services.values().filter_map(|service| service.supervisor.answer_ms());
-        // Files in doubt are reread only from the start of an attempt, so their times do not count during one.
         let idle = self.services.values().filter(|service| service.attempt.is_none());
+        // Only an attempt that begins takes up the due files. During one, their overdue time would wake the engine
+        // without end.
         let readings = idle.filter_map(|service| service.doubts.due_ms());
         let tick = self.services.values().any(is_busy).then_some(now_ms + TICK_MS);
         answers.chain(readings).chain(tick).chain(self.holds.deadline(now_ms)).min()

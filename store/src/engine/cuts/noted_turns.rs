@@ -42,6 +42,8 @@ pub(super) fn is_deciding_disk(index: &IndexDb, directory: &RelPath) -> Result<b
     let turns = index.services().at(directory).map_or(&[][..], |record| &record.turns);
     let noted = all(index)?;
     let node = turns.last().map(|turn| &turn.node);
+    // After a turn of another host, or one without cuts, the log may have files that were not yet placed here. An older
+    // note does not vouch for those, and the first cut would delete or revert them.
     let mut series =
         turns.iter().rev().take_while(|turn| turn.cuts == CutMode::On && Some(&turn.node) == node);
     Ok(series.any(|turn| noted.contains(&turn.token)))

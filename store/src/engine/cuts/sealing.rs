@@ -60,7 +60,8 @@ impl Step<'_> {
         &mut self,
         service: &mut ServiceCuts,
     ) -> Result<bool, Interruption> {
-        // A path could not be surveyed, or a file has new bytes.
+        // A path that could not be surveyed may have changed, and only a pause can tell. New bytes need one too, so
+        // that all files are from one moment.
         if service.draft.has_gaps || service.draft.present().any(|(_, entry)| entry.has_new_bytes())
         {
             return Ok(true);
@@ -70,6 +71,7 @@ impl Step<'_> {
         if !self.seal_paths(service, &mut sealing)? {
             return Ok(true);
         }
+        // Without a plan, some files have to be copied after all, which needs the pause as well.
         Ok(self.steps_of(service, sealing).is_none_or(|steps| !steps.is_empty()))
     }
 
@@ -136,7 +138,8 @@ impl Step<'_> {
     ) -> Result<(), Fatal> {
         self.weigh_cut(&mut cut, &service.draft)?;
         // A power outage may have damaged what the service had not synced. So the first cut after it asks the history
-        // to keep the one before, the last that is known to be whole. A companion would keep or pin that one already.
+        // to keep the one before, the last that is known to be whole. A later cut (`count` is above 0) would keep one
+        // that may have the damage. A companion would keep or pin the former cut already.
         if self.view.meets(Condition::AfterOutage)
             && service.pace.status().count == 0
             && cut.companions.is_empty()
@@ -269,7 +272,8 @@ impl Step<'_> {
                 }
                 (Some((SecuredBytes::Copy(copy), _)), _) => (Some(copy.place.clone()), copy.stat),
                 (Some((SecuredBytes::InPlace, stat)), _) => (None, stat),
-                // The file was not copied because the log had its content. That has to be true still.
+                // The file was not copied because the log had its content. That has to be true still: if the file has
+                // bytes of its own, or the log has changed at the origin, the cut would give the path a wrong content.
                 (_, Some(origin))
                     if !entry.has_new_bytes()
                         && content_of(self.view.index().record_at(&origin.path)?.as_ref())

@@ -117,7 +117,9 @@ impl Step<'_> {
         let cuts = self.cuts.sending.cuts.iter().filter(|cut| cut.directory == *directory);
         cuts.flat_map(OutgoingCut::full_nodes).any(|(ticket, full)| {
             // This node stores a copy only if the majority needs it, so its own lack of room always counts. That of
-            // others counts if the rest are no majority, or if they would be one but make no progress.
+            // others counts if the rest are no majority, or if they would be one but make no progress (`OfferStalls`),
+            // as when one of them is down. Otherwise the cut would hang, and the status would not say why. A full node
+            // that the majority can do without raises no alarm.
             full.contains(&self.view.me())
                 || !self.view.quorum().satisfied(|node| !full.contains(&node))
                 || self.view.meets(Condition::OfferStalls(*ticket))
@@ -162,6 +164,9 @@ impl Step<'_> {
     /// Ends the cuts with a file that has changed or cannot be read. One that the proposal in flight may still complete
     /// is left alone: the next attempt could not know which tree it starts from.
     pub(super) fn end_spoiled_cuts(&mut self) {
+        // With no proposal in flight (`is_idle`), even a proposed cut can end: its last part was lost, and since a
+        // spoiled cut is not proposed again, it would stay for ever. One whose last part was never proposed cannot take
+        // effect, so it need not wait for the proposals of other changes.
         let is_idle = !self.view.meets(Condition::Proposing);
         let decided = self.cuts.sending.cuts.iter().filter(|cut| is_idle || !cut.is_proposed());
         let spoiled =
@@ -177,8 +182,10 @@ impl Step<'_> {
         let Some(mut cut) = self.cuts.sending.take(|cut| cut.directory == part.directory) else {
             return Ok(());
         };
-        // A part can also be of an abandoned cut. One that is replayed at a start is from a former run, whatever its
-        // number.
+        // A part can also be of an abandoned cut, which `has_part` tells by its token and number. Taken for one of this
+        // cut, it would make that skip steps, or count as landed although the log lacks it. `Live` (the start has
+        // replayed the log) is only defensive: the numbers begin anew in each run, but no cut is sent before the replay
+        // has ended, so a part of a former run never finds one here.
         let is_of_this_cut = self.view.meets(Condition::Live) && cut.has_part(part);
         match (is_of_this_cut, outcome) {
             // The log has collected the part, and more follow.

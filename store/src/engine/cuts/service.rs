@@ -183,6 +183,8 @@ impl Habits {
     pub(super) fn note_pause(&mut self, has_overrun: bool, limit_ms: u64) {
         let called_for_clones = self.overruns.call_for_clones();
         self.overruns.paused(has_overrun, limit_ms);
+        // Only when clones have just become necessary. Doing it after each pause would have busy files copied early in
+        // vain.
         if self.overruns.call_for_clones() && !called_for_clones {
             // The first clone of a file may be slow, so it is made before the pause.
             self.restless.clear();
@@ -281,10 +283,14 @@ impl ServiceCuts {
     /// Whether a flush would need files reread whose times may hide a write. That happens only at the start of an
     /// attempt, so a flush that came later has to wait for the next one.
     pub(super) fn has_doubts_for_flush(&self) -> bool {
-        // A service without open files may have ended since its supervisor last said that it runs.
+        // A service without open files may have ended since its supervisor last said that it runs. Then the flush may
+        // be the last before a move, which would lose a late write in any file in doubt, however it was written
+        // (`Occasion::End`). Otherwise only files with direct or asynchronous I/O count (`Occasion::Flush`).
         let may_have_ended = self.supervisor.open.is_empty();
         let occasion = if may_have_ended { Occasion::End } else { Occasion::Flush };
-        // The end of a service needs a reading that began with no writer left, since only that has all queued writes.
+        // The end of a service needs a reading that began with no writer left, since only that has all queued writes. A
+        // copy in the draft that was made with a writer is not among the doubts until its cut has landed, so it is
+        // checked here.
         let is_unproven = |secured: &Secured| may_have_ended && secured.writer.is_some();
         self.doubts.wanted(occasion).next().is_some()
             || self.draft.present().filter_map(|(_, entry)| entry.secured()).any(is_unproven)
@@ -296,6 +302,8 @@ impl ServiceCuts {
 
     /// Ends the attempt, and lets the service go on.
     pub(super) fn end_attempt(&mut self) -> Option<Attempt> {
+        // Only a pause needs the answer, or the service would stay stopped until its limit. Any other waiting message
+        // is kept, since the next attempt needs one to begin.
         if self.is_paused() {
             self.supervisor.let_run();
         }

@@ -61,6 +61,7 @@ impl Supervisor {
 
     /// Whether it has last said that no process of the service is left. It says so by a limit that no admin can set.
     pub(super) fn has_ended(&self) -> bool {
+        // Only `Ready` sets the limit, so after `Unable` it is outdated.
         self.can_pause == Some(true) && self.pause_max_ms >= PAUSE_MAX_MS_ENDED
     }
 
@@ -158,11 +159,14 @@ impl Step<'_> {
         report: &PauseReport,
     ) -> Result<(), Fatal> {
         let message = &report.message;
-        // The supervisor of a former or unknown turn must not vouch for a pause of the present one.
+        // The supervisor of a former or unknown turn must not vouch for a pause of the present one. Nor can one whose
+        // lock has ended: the last cut of its turn is taken without a pause.
         let is_of_running_turn =
             self.cuts.services.get(&message.directory).is_some_and(|service| {
                 service.token == message.token && !self.has_turn_ended(service)
             });
+        // `is_without_cuts`: a rule keeps the service from having cuts, so its supervisor will not be asked for a
+        // pause.
         if !is_of_running_turn || self.is_without_cuts(&message.directory) {
             self.effect(CutEffect::Answer(request, PauseAnswer::NoTurn));
             return Ok(());
@@ -186,6 +190,8 @@ impl Step<'_> {
         let is_paused = service.is_paused();
         let is_asked = matches!(service.phase(), Some(Phase::Pausing));
         match *step {
+            // Only the pause that this very attempt has asked for counts. An attempt that is not prepared for one, or a
+            // successor of the one that asked, would take it for its own.
             PauseStep::Paused { number, .. } if is_asked && current == Some(number) => {
                 self.begin_pause(service);
             }
@@ -194,6 +200,8 @@ impl Step<'_> {
             PauseStep::Resumed { number, pause_us, is_whole } => {
                 // Even a pause without a cut has held up the service, so it delays the next one.
                 service.pace.paused(pause_us, self.now_ms);
+                // The pause has overrun only if it ended early while files were being secured. One that never began
+                // says nothing about the speed of copying, and must not make later cuts use clones.
                 service.habits.note_pause(is_paused && !is_whole, service.supervisor.pause_max_ms);
                 if let Some(attempt) = &service.attempt {
                     service.growth.paused(pause_us, &attempt.oversized, self.now_ms);

@@ -82,7 +82,8 @@ impl Step<'_> {
             }
             let may_hide_mapped_write = is_mapped && !mapped_and_read.contains(&ino);
             // The file is closed, so its queued writes have landed, perhaps after the last reading and under the same
-            // times.
+            // times. Only asynchronous and direct writes can be queued, and without a new reading they would never be
+            // sent.
             let has_ended_queue = !service.supervisor.open.contains_key(&ino)
                 && service.doubts.mode_of(ino) > Some(IoMode::Synchronous);
             let suspicion = if may_hide_mapped_write || has_ended_queue {
@@ -130,6 +131,9 @@ impl Step<'_> {
             // The mark must not get lost. A path that changes under the survey of a running service is left to the
             // pause.
             self.mark(path, mark);
+            // Before the pause, a change is normal, and failing for it would leave a busy service without cuts. In the
+            // pause it comes from another process, and no later survey would fill the gap. Any other obstacle, such as
+            // an unreadable file, would not go away in the pause.
             if service.is_paused() || !matches!(why, Interruption::File(_, Obstacle::Changed)) {
                 return Err(why);
             }
@@ -177,7 +181,8 @@ impl Step<'_> {
         let is_directory = known.iter().chain(&now).any(|stat| stat.kind == Kind::Directory)
             || record.as_ref().is_some_and(|record| record.body == Body::Directory);
         // A directory that is renamed or replaced raises no events for its entries. And where its row differs from the
-        // log, those below may too; once it is in the draft, they have been looked at.
+        // log, those below may too; once it is in the draft, they have been looked at. Without marks for its entries,
+        // the cut would lack their changes or deletions. `is_tree` asks for them outright, as after lost events.
         let is_newly_uneven = !is_row_as_logged && !service.draft.entries.contains_key(path);
         if is_directory && (mark.is_tree || is_replaced || is_newly_uneven) {
             self.mark_entries(service, path)?;
@@ -288,7 +293,8 @@ impl Step<'_> {
         }
         let stat = dir.look(&name).known().map_err(failed_at(path))?;
         // An ignore file is replicated singly, with its own guards against exposing files. If it has changed, the
-        // watcher is asked to report it in the usual way.
+        // watcher is asked to report it in the usual way. That needs the log to have its directory
+        // (`follows_rules_in`); otherwise it could not be sent singly, and comes with the cut.
         if is_ignore_file(&name) && self.follows_rules_in(&dir)? {
             if self
                 .view
@@ -302,7 +308,8 @@ impl Step<'_> {
             }
             return Ok(Finding::Exempt);
         }
-        // A file that the log has and a rule now ignores is taken out of the tree by the engine. A cut would delete it.
+        // A file that the log has and a rule now ignores is taken out of the tree by the engine, which leaves it on the
+        // disks. A cut would delete it on the other hosts.
         let is_untracked = record.map_or(Ok(false), |record| {
             self.is_ignored_in_cut(draft, path, record.body == Body::Directory)
         })?;
@@ -319,7 +326,8 @@ impl Step<'_> {
                 LeftOut::LongRules
             }
             // Rules that cannot be decoded may be meant to keep this new file private, so it must not be sent. But a cut
-            // without it would be a state that never existed, so the attempt fails.
+            // without it would be a state that never existed, so the attempt fails. A file that the log has is shared
+            // already, and a directory has no bytes to expose. An ignore file has to pass, since it may be the repair.
             Kind::File | Kind::Symlink
                 if record.is_none()
                     && !is_ignore_file(&name)
@@ -337,7 +345,9 @@ impl Step<'_> {
             }
         };
         self.effect(CutEffect::LeaveOut(path.clone(), left_out));
-        // A mount only hides what had the name, so that is not deleted.
+        // A mount only hides what had the name, so that must not be deleted on the other hosts. One of the same file
+        // system has the same device, so only the list of mount points shows it. That list matters only if the log has
+        // something to lose there.
         let is_mount = left_out == LeftOut::Beyond
             || record.is_some() && self.view.folder().mounts().points.contains(path);
         Ok(if is_mount { Finding::Exempt } else { nothing })
@@ -377,6 +387,7 @@ impl Step<'_> {
     ) -> Result<(), Interruption> {
         let mut names = known_names_in(self.view, path)?;
         names.append(&mut service.draft.names_in(path));
+        // An ignored directory is not listed: nothing in it is sent, and if it were unreadable, each cut would fail.
         if !self.is_ignored_in_cut(&service.draft, path, true)?
             && let Some(dir) =
                 Found::from(self.view.folder().dir(path)).known().map_err(failed_at(path))?
@@ -403,6 +414,7 @@ impl Step<'_> {
         }
         let mut others = Vec::new();
         let is_unchanged = known.zip(now).is_some_and(|(known, now)| known.same_to_ctime(&now));
+        // Unchanged names must not mark each other, or the survey would never end.
         for stat in known.iter().chain(&now).filter(|stat| stat.nlink > 1 && !is_unchanged) {
             let of_row = self
                 .view
@@ -530,7 +542,8 @@ impl Step<'_> {
         if service.draft.unmovable.contains(path) || service.only_adds() {
             return false;
         }
-        // The former name has to be surely gone. If it is still there, this is a hard link.
+        // The former name has to be surely gone. If it is still there, this is a hard link, and a rename would remove
+        // that name on the other hosts.
         !self.view.folder().look(from).may_be(|there| there.same_inode(stat))
     }
 
@@ -610,6 +623,7 @@ fn is_like(entry: &DraftEntry, seen: &Seen, record: &Record) -> bool {
             matches!(entry.bytes, DraftBytes::Known) && is_unchanged(seen, stat)
         }
     };
+    // Another inode (`is_new`) has to get into the row even if all else is equal.
     has_same_content && !entry.is_new && entry.seen.attributes() == seen.attributes()
 }
 
@@ -619,7 +633,9 @@ fn has_no_new_commits(service: &ServiceCuts, sight: &Sight) -> bool {
     match service.habits.stamps.get(path) {
         Some(stamp) => stamp.is_current(dir, name),
         None => {
-            // The cheap tests come first. A look that fails counts as new commits.
+            // The cheap tests come first: a size that no database has, then no write-ahead log or an empty one, and
+            // last whether the side files add anything. A look that fails counts as new commits, or those might never
+            // be sent.
             !may_be_database(stat)
                 || !filled_wal(dir, name).may_exist()
                 || !has_side_content(dir, name)

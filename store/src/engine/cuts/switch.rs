@@ -100,16 +100,20 @@ impl Switch {
     /// The mode that the turn should have. The first case that applies decides.
     fn wanted(&self, standing: &Standing) -> CutMode {
         match (standing.logged, standing.can_pause) {
+            // A service from before there were cuts must not begin to be paused until the admin asks for that.
             _ if standing.has_former_defaults => CutMode::Off,
             // This disk is not the one that had the cuts. With cuts off it gets all files, and can then turn them on.
             (CutMode::On, _) if !standing.is_cutting => CutMode::Off,
+            // Cuts have kept failing, and would leave the standbys ever further behind. Single files are sound for this
+            // service as long as the fallback lasts.
             _ if self.fallback_database(standing.now_ms).is_some() => CutMode::Failed,
             // The fallback is over, so cuts are tried again.
             (CutMode::Failed, _) => CutMode::On,
             // A service that could never be paused is sent file by file. One that relies on cuts keeps them, and stays
             // at its last cut, because single files could give it a state that it never had.
             (_, Some(false)) if !standing.has_had_cuts => CutMode::Off,
-            // The supervisor of a running service has spoken, so it knows about pauses.
+            // The supervisor of a running service has spoken, so it knows about pauses; an old one never speaks, and
+            // its cuts would all fail. A turn that has ended only has to send its rest, in the mode that it has.
             (_, Some(_)) if !standing.has_turn_ended => CutMode::On,
             // The supervisor has not spoken yet, or the turn is over: there is no reason for a change.
             (logged, _) => logged,
@@ -122,10 +126,14 @@ impl Switch {
         // They do not wait during an adoption, or while the folder lacks a file. Either may itself wait for one of those
         // single files, and cuts would then never begin.
         let must_wait = match standing.logged {
+            // Nothing is being turned on. If this disk may not take the cuts, they are turned off first.
             CutMode::On => false,
+            // A service that has not had cuts relies on none, and may never get them.
             CutMode::Off => standing.has_had_cuts && standing.is_whole,
+            // The service had cuts until the fallback. Once that ends, its files may be ones that it cannot carry.
             CutMode::Failed => true,
         };
+        // Unless cuts are wanted, none would come, and the files would wait for ever.
         must_wait && !standing.is_adopting && self.wanted(standing) == CutMode::On
     }
 

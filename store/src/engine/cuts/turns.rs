@@ -74,7 +74,8 @@ impl Step<'_> {
                 let action = ServiceAction::Report(service.token, TurnReport::Cuts(mode));
                 service.mode_report = Some(self.change_service(&service.directory, action));
             }
-            // The start of the service has waited for this answer. During an attempt, the answer could end a pause.
+            // The start of the service has waited for this answer. During an attempt, the answer could end a pause
+            // before the files are secured.
             Some(SwitchOrder::Release) if service.attempt.is_none() => service.supervisor.let_run(),
             Some(SwitchOrder::Release) | None => {}
         }
@@ -105,6 +106,7 @@ impl Step<'_> {
             return;
         }
         let all = self.view.index().services().all().iter();
+        // Only the writer of a directory may send its changes; the log would refuse the cuts of any other host.
         let own = all.filter(|record| self.view.meets(Condition::Writes(&record.directory)));
         let turns: Vec<_> = own
             .filter_map(|record| Some((record.directory.clone(), record.unsent()?.token)))
@@ -125,13 +127,18 @@ impl Step<'_> {
         service: &mut ServiceCuts,
         unsent: Option<Index>,
     ) -> Result<(), Fatal> {
-        // This host has begun another turn with cuts still on. Starting afresh would send its backlog file by file.
+        // This host has begun another turn with cuts still on. Starting afresh would send its backlog file by file. But
+        // only the disk that had all files when they were turned on may go on (`is_deciding_disk`): any other would
+        // delete what it lacks on all hosts.
         if let Some(token) = unsent.filter(|token| *token != service.token)
             && is_deciding_disk(self.view.index(), &service.directory)?
         {
             self.continue_cuts(service, token)?;
         }
         let goes_on = unsent == Some(service.token);
+        // Cuts end if this turn is sent or superseded (not `goes_on`), or if the log has turned them off. Otherwise the
+        // directory's changes would only be marked, for cuts that the log refuses or no longer expects, and the
+        // versions of the next writer would not be placed.
         if !goes_on || self.logged_mode(&service.directory) != CutMode::On {
             // A cut that the log has gets all its rows first. Otherwise its files would conflict with their own
             // versions.
@@ -163,6 +170,7 @@ impl Step<'_> {
         let service = self.cuts.services.entry(directory.clone());
         service.or_insert_with(|| ServiceCuts::new(directory.clone(), token));
         if self.logged_mode(directory) == CutMode::On
+            // This runs again and again. Beginning anew would drop the marks and flushes that have collected.
             && !self.cuts.directories.contains_key(directory)
             && is_deciding_disk(self.view.index(), directory)?
         {

@@ -130,7 +130,8 @@ impl Engine {
         let mut losers = Vec::new();
         for file in copies {
             // A loser has not followed the log to the name of its conflict copy, and has a connection that can write.
-            // Without one, no commits are diverted, and the rename is about to be placed.
+            // Without one, no commits are diverted, and the rename is about to be placed. A row that is neither copied
+            // nor awaited (`in_use`) has shown no sign of a program, and is not opened for this check.
             if let Some(id) = self.row_of(file)?.filter(|id| in_use.contains(id))
                 && let Some((path, copy)) = self.path_of_row(id)?.zip(self.index.path_of(file)?)
                 && let Some(row) = self.row(id)?

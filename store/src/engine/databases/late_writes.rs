@@ -40,6 +40,8 @@ impl Engine {
         row: &Placed,
         stat: &Stat,
     ) -> Result<bool, Fatal> {
+        // A file of another kind or size is no database, which saves the looks below. A row that is not displaced only
+        // waits here until its name is free: it must go back as the same file, not as a conflict copy.
         if !may_be_database(stat) || !row.is_displaced() {
             return Ok(false);
         }
@@ -61,11 +63,15 @@ impl Engine {
                 found.map(|(file, header)| OpenDatabase { name: row.name.clone(), file, header })
             }
         };
-        // The file and its log stay together while a connection may write to them. A busy lease shows a program that has
-        // the file open for writing. With a log, any connection counts, since commits go there and not to the file.
+        // The file and its log stay together while a connection may write to them. Otherwise an empty log would be
+        // removed below, and all later commits with it. A busy lease shows a program that has the file open for
+        // writing, even before it takes a lock. But a lease can be `Unknown`, as on NFS or for another user's file. So
+        // `has_connections` also tests SQLite's shared lock, which a connection keeps while it uses a log. Without a
+        // log, that lock shows no commits that could be lost here.
         let is_in_use = |database: &OpenDatabase| {
             database.file.lease() == Lease::Busy || (wal.is_some() && database.has_connections())
         };
+        // A database that has a log and cannot be opened may be in use too.
         if database.may_be(is_in_use) {
             // This only decides what is reported: commits here reach no other host until the connection is closed.
             let is_unchanged = wal.is_none_or(|wal| wal.size == 0)
@@ -85,7 +91,8 @@ impl Engine {
             self.remove_kept_wal(&kept);
             return Ok(false);
         }
-        // The log has commits, so the content that the row knows is no longer that of the database.
+        // The log has commits, so the content that the row knows is no longer that of the database. Without a new
+        // reading, the old version would be sent, and the commits would not.
         let mut unread = row.clone();
         if let Some(seen) = &mut unread.seen {
             seen.body = None;
@@ -116,6 +123,7 @@ impl Engine {
 
     /// Moves a log from quarantine to the database of a row. Returns false if that is not in the folder.
     fn return_wal_to_row(&mut self, kept: &Name, id: LocalId) -> Result<bool, Fatal> {
+        // If the database is still in quarantine, its log stays there too, where `sweep_database` looks for it.
         let Some(row) = self.row(id)?.filter(|row| row.parent != LocalId::QUARANTINE) else {
             return Ok(false);
         };

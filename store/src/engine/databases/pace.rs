@@ -82,6 +82,7 @@ impl CopyPace {
             self.owed = self.owed.saturating_sub(1);
             self.next_ms = Some(now_ms + (*count * RETRY_MS).min(RETRY_MS_MAX));
         }
+        // A new flush gets one attempt at once, even after a failure: the program may just have closed the database.
         if !std::mem::take(&mut self.is_due)
             && let Some(until_ms) = self.next_ms
             && now_ms < until_ms
@@ -145,7 +146,8 @@ impl CopyPace {
         self.owed == 0 && self.failures.is_some_and(|(count, _)| count >= STUCK_FAILURES)
     }
 
-    /// Whether attempts have failed for so long that an alarm is due.
+    /// Whether attempts have failed for so long that an alarm is due. Neither a quick series of failures nor a few slow
+    /// ones suffice: the next attempt may well succeed.
     pub(super) fn is_overdue(&self, now_ms: u64) -> bool {
         self.failures.is_some_and(|(count, since_ms)| {
             count >= STUCK_FAILURES && now_ms >= since_ms + OVERDUE_MS

@@ -74,7 +74,8 @@ impl WaitingChange {
     }
 
     /// Whether it waits for a connection to be closed, which an idle one may never be. A file that the daemon may not
-    /// write can only be exchanged, and so needs that too.
+    /// write can only be exchanged, and so needs that too. The other hindrances need no closing: a transaction ends,
+    /// and SQLite rolls a journal back.
     pub(super) fn awaits_close(&self, now_ms: u64) -> bool {
         matches!(self.why, DatabaseWait::Hindered(Hindrance::Connection | Hindrance::NotWritable))
             && !self.is_over(now_ms)
@@ -143,7 +144,8 @@ impl Engine {
             self.ask_while_waiting(row.parent, &row.name)?;
             return Err(WaitReason::Look(row.parent, row.name.clone()).into());
         };
-        // The watcher may have yet to report a commit that left the times as they were.
+        // The watcher may have yet to report a commit that left the times as they were. `check_database` also finds
+        // those in the write-ahead log, and asks for a copy. Placing now would overwrite them unsent.
         if self.check_database(row.parent, &row.name, Hint::WROTE)? {
             return Err(WaitReason::Row(local).into());
         }
@@ -166,7 +168,8 @@ impl Engine {
         }) {
             Ok(Some(Cleared::Checkpointed(stat))) => {
                 // The write-ahead log was written into the file. The row gets the new metadata, so that this is not
-                // taken for an edit, and the next attempt goes on from there.
+                // taken for an edit, and the next attempt goes on from there. The state of its copies is dropped for
+                // the same reason: it has the former metadata, and would cause a needless copy.
                 self.databases.all.remove(&local);
                 self.set_row(
                     local,
@@ -195,7 +198,8 @@ impl Engine {
         Err(self.keep_waiting(local, change, &dir, &row.name, why).into())
     }
 
-    /// Whether a row is an empty file in the folder. A database looks like that until its first commit.
+    /// Whether a row is an empty file in the folder. A database looks like that until its first commit. One in
+    /// quarantine has given up its name already, so no wait could protect that.
     fn may_become_database(&self, row: &Placed) -> bool {
         row.parent != LocalId::QUARANTINE
             && row.seen.as_ref().is_some_and(|seen| is_empty(&seen.stat))
@@ -207,10 +211,12 @@ impl Engine {
     fn await_empty_file(&mut self, local: LocalId, row: &Placed) -> Placing<()> {
         let heir = self.path_of_row(local)?.map_or(Ok(None), |path| self.index.resolve(&path))?;
         let own = self.file_of(local)?;
+        // If the path stays empty or stays this file's, no other database gets a journal there.
         let Some(heir) = heir.filter(|heir| Some(*heir) != own) else { return Ok(()) };
         let Some(record) = self.index.record(heir)? else { return Ok(()) };
         let here = self.row_of(heir)?;
-        // If the heir is on this disk already, at another path, its header tells for certain.
+        // An heir that is no database has no journal to lose, and must not wait for a program that may keep an empty
+        // file open for ever. If the heir is on this disk already, at another path, its header tells for certain.
         if !self.may_bring_database(heir, &record) || (here.is_some() && !self.is_database(here)?) {
             return Ok(());
         }
@@ -223,7 +229,8 @@ impl Engine {
         let change = self.take_waiting(local);
         let file = dir.file(&row.name);
         // A file that the daemon may not open cannot be checked. Its permissions will not change by themselves, so a
-        // wait would never end.
+        // wait would never end. After any other failure it may be open, and is tried again. Only a busy lease counts,
+        // which shows a writer: a read-only connection can damage nothing.
         let is_closed_to_us = matches!(file, Found::Unknown(FolderError::Blocked { .. }));
         if is_closed_to_us || !file.may_be(|file| file.lease() == Lease::Busy) {
             return Ok(());
@@ -312,6 +319,7 @@ impl Engine {
             return Ok(());
         }
         let heir = self.path_of_row(id)?.map_or(Ok(None), |path| self.index.resolve(&path))?;
+        // No other file comes to its path, so its connections can meet no other database's journal.
         if heir.is_none() || heir == self.file_of(id)? {
             return Ok(());
         }
@@ -398,6 +406,8 @@ impl Engine {
                 let moved = detached.dir.rename_no_replace(&name, &self.disk.quarantine, &kept);
                 moved.map(|()| detached.kept_wal = Some(kept.clone()))
             } else {
+                // These have no commits: a database is held only if its journal has nothing to roll back, and SQLite
+                // makes the shared memory anew.
                 detached.dir.unlink(&name)
             };
             match taken {
@@ -432,19 +442,22 @@ impl Engine {
         let Some(DetachedDatabase { dir, held, kept_wal }) = detached else { return Ok(false) };
         let path = dir.path().join(&held.database.name);
         let has_filled_wal = held.has_filled_wal;
-        // A program has opened it for writing after all, or it has changed since it was read.
+        // A program has opened it for writing after all, or it has changed since it was read. Its write-ahead log may
+        // then get or have commits that exist nowhere else, and must not be removed.
         let may_be_written = held.database.file.lease() == Lease::Busy || seen.body.is_none();
         // Read-only connections that stay open need the file locked, as a *fence*, or the journal of the new file would
         // give them errors. But an edited file returns to the folder, where the lock would stop its writers.
         if let Some(file) = held.into_fence().filter(|_| seen.body.is_some()) {
             self.databases.fences.insert(file, path, self.clock.now_ms);
         }
+        // Without a write-ahead log, any edit is in the file itself, where the ordinary retirement finds it.
         let Some(kept) = &kept_wal else { return Ok(false) };
         if may_be_written {
             // It joins its write-ahead log in quarantine. If the two get commits, they come back as a conflict copy.
             self.quarantine_it(name, seen.clone(), base.cloned())?;
             return Ok(true);
         }
+        // Any commits in it are those of the replaced version: `clear_database` had them read before it held the file.
         self.remove_kept_wal(kept);
         // Without its write-ahead log, the file is not the version under whose hash the history would keep it. So it is
         // deleted.
@@ -460,6 +473,7 @@ impl Engine {
     ) -> Result<(), Fatal> {
         let (Some(seen), Some(base)) = (&row.seen, &row.base) else { return Ok(()) };
         let Some(body @ Body::File { content, .. }) = &seen.body else { return Ok(()) };
+        // Nothing was written if the file has the bytes of its base, or cannot be a database.
         if *body == base.view.body || !may_be_database(&seen.stat) || !self.knows_databases() {
             return Ok(());
         }
@@ -473,8 +487,9 @@ impl Engine {
         // here.
         let former =
             rows.into_iter().filter(|old| old.file == base.id && old.reason != Reason::Lost);
-        // Only another host's version that follows the base can have been written by placing. The bytes of any other
-        // version stay an edit, since a user may have restored them.
+        // Placing writes only versions that are newer than the base, and this host's own came from the file, not into
+        // it. The bytes of any other version stay an edit, since a user may have restored them. With such a version as
+        // its base, the file would seem merely outdated, and placing would undo the restore.
         let is_later = |(author, version): &(_, VersionVector)| {
             *author != self.me && version.covers(&base.version) && *version != base.version
         };

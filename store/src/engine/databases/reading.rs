@@ -41,8 +41,11 @@ const QUIET_MS: u64 = 2_000;
 /// metadata when it was read.
 fn is_at_rest(dir: &Dir, database: &OpenDatabase, seen: &Stat) -> bool {
     age_ms(dir, seen) > QUIET_MS
+        // The file alone would lack the commits in a WAL. An empty WAL, which readers make, has none.
         && !filled_wal(dir, &database.name).may_exist()
+        // A program is writing a transaction into it, or died doing so. Without the journal, it is corrupt elsewhere.
         && !database.is_half_written(dir)
+        // The checks above describe the file now. They say nothing about bytes that were read before a later write.
         && database.file.stat().is_ok_and(|now| now.same_content_hint(seen))
 }
 
@@ -122,6 +125,8 @@ impl Engine {
             }
         }
         let Seen::Small { stat, ref data, .. } = seen else { return Ok(seen) };
+        // The watcher's bytes count if they are no database, or one that surely is at rest. After a failed look they
+        // may be torn or lack commits.
         let is_plain = DatabaseHeader::parse(data).is_none()
             || Found::from(self.dir(parent)).is_surely(|dir| {
                 OpenDatabase::open(dir, name).is_surely(|database| is_at_rest(dir, database, &stat))
@@ -141,6 +146,7 @@ impl Engine {
             Found::from(self.dir(row.parent)).and_then(|dir| DatabaseStamp::of(&dir, &row.name));
         let then = self.databases.all.get(&id).and_then(|copies| copies.stamp);
         match (then, now) {
+            // There is nothing to copy, and the watcher reports the deletion or rename.
             (_, Found::Absent) => false,
             // No further event may come, so the row stays pending until a look succeeds.
             (_, Found::Unknown(_)) => true,
@@ -149,6 +155,8 @@ impl Engine {
             (Some(then), Found::Present(now)) => {
                 // Readers close a database like writers, so the hint of a write alone proves nothing. It counts only if
                 // the stamp is *racy*: taken so soon after a write that another could have left the times as they were.
+                // Such a commit would never be sent without the hint. `LINKED` is the hint of a write through another
+                // hard link.
                 !then.is_like(&now) || (then.is_racy && hint.has(Hint::WROTE.with(Hint::LINKED)))
             }
         }
@@ -177,6 +185,8 @@ impl Engine {
         id: LocalId,
         touch: &Touched,
     ) -> Result<(), Fatal> {
+        // This node's own entry came from the file, so there is nothing to place. A row that is not read by copies
+        // (`has`), or whose content is known, waits for no copy: the ordinary comparison deals with the change.
         let is_own = touch.after.as_ref().is_some_and(|after| after.author == self.me);
         if is_own
             || !self.databases.has(id)
@@ -188,6 +198,7 @@ impl Engine {
         if let Some(copies) = self.databases.all.get_mut(&id) {
             copies.pace.hurry(self.clock.now_ms);
         }
+        // A copy that is on its way brings the content. Otherwise a look begins the next copy.
         if self.contents.snapshots.is_on_offer(id) { Ok(()) } else { self.look_again(id) }
     }
 
@@ -216,6 +227,7 @@ impl Engine {
         row: &Placed,
         sighted: Option<Hint>,
     ) -> Result<bool, Fatal> {
+        // The copy on its way is finished first. If each commit began a new one, a busy database would never arrive.
         if self.contents.snapshots.is_on_offer(id) {
             return Ok(true);
         }
@@ -242,8 +254,8 @@ impl Engine {
             self.await_look(id, row, now_ms + LOOK_MS)?;
             return Ok(true);
         };
-        // A node that is a majority by itself has to keep a whole copy. Its live file may change, and no other node
-        // need hold the version.
+        // A node that is a majority by itself has to keep a whole copy, and never reads in place (`LogOnly`). Its live
+        // file may change, and no other node need hold the version, so the log could name bytes that exist nowhere.
         let is_alone = self.is_majority(&[self.me].into());
         let copies = self.databases.all.entry(id).or_default();
         if self.clients.barriers.flushes.wait_for(id) {
@@ -333,8 +345,10 @@ impl Engine {
         author_of_base(row) == Some(self.me)
     }
 
-    /// Whether a row is a database that programs of this host write. SQLite itself recovers it after a power outage, and
-    /// it may have commits that the log lacks.
+    /// Whether a row is a database that programs of this host write. SQLite itself recovers it after a power outage,
+    /// and it may have commits that the log lacks. Replacing it with the log's version would lose those. One that is
+    /// based on another host's version was written by placing, without a sync, so it may be torn and is restored like
+    /// any file.
     pub(in crate::engine) fn is_own_database(&mut self, row: &Placed) -> bool {
         self.is_based_on_own(row) && self.open_database(row).may_exist()
     }
@@ -346,17 +360,20 @@ impl Engine {
         &mut self,
         row: &Placed,
     ) -> Result<Option<Base>, Fatal> {
+        // A row with a base stands for another file of the log already.
         if row.base.is_some() || !row.seen.as_ref().is_some_and(|seen| may_be_database(&seen.stat))
         {
             return Ok(None);
         }
         let Some(parent) = self.file_of(row.parent)? else { return Ok(None) };
         let Some(id) = self.index.lookup(parent, &row.name)? else { return Ok(None) };
+        // A file with any bytes is another host's data. As a base it would be overwritten without a conflict copy.
         let empty = self
             .agreed(id)?
             .filter(|agreed| matches!(agreed.view.body, Body::File { size: 0, .. }));
         let Some(agreed) = empty else { return Ok(None) };
-        // A file of the log has only one row.
+        // A file of the log has only one row. And the size alone proves no database: any other new file at that name is
+        // a real conflict.
         let is_free = self.row_of(id)?.is_none() && self.open_database(row).surely_exists();
         Ok(is_free.then_some(Base { id, view: agreed.view, version: agreed.version }))
     }

@@ -90,7 +90,7 @@ impl Engine {
         };
         self.remove_foreign_side_files(parent, &database)?;
         // It has a row from a time when it counted as a plain file. It leaves the log like a deleted file, but stays on
-        // this disk.
+        // this disk. A row without `seen` counts as deleted already.
         if let Some((id, row)) = self.row_at(parent, name)?
             && row.seen.is_some()
         {
@@ -127,6 +127,7 @@ impl Engine {
         hint: Hint,
     ) -> Result<bool, Fatal> {
         let Some((id, row)) = self.row_at(parent, name)? else { return Ok(false) };
+        // A row without `seen` is that of a deleted database, which has nothing to copy.
         let is_outdated = row.seen.is_some() && self.is_database_outdated(id, &row, hint);
         if is_outdated && self.outdate_database(id)? {
             self.settle(id)?;
@@ -155,11 +156,14 @@ impl Engine {
     fn is_foreign(&mut self, row: &Placed) -> bool {
         let Some((seen, base)) = row.seen.as_ref().zip(row.base.as_ref()) else { return false };
         let now = self.look(row.parent, &row.name);
+        // A directory or link with such a name is no side file. Other bytes than the base's were written here, and so
+        // were those of a file whose metadata has changed since it was read.
         matches!(base.view.body, Body::File { .. })
             && seen.body.as_ref() == Some(&base.view.body)
             && now.is_surely(|now| now.same_content_hint(&seen.stat))
             // Its author saves the commits in it with its own copy of the database. If that host has left the cluster,
-            // no other would.
+            // no other would. `peers` also leaves out this host: a side file that it has sent itself is the real one of
+            // this database.
             && author_of_base(row).is_some_and(|author| self.peers().contains(&author))
     }
 
@@ -230,7 +234,8 @@ impl Engine {
 }
 
 /// Deletes a file only if it surely is a side file, and its database surely is gone. The first look saves the other
-/// calls in the usual case that there is no such file.
+/// calls in the usual case that there is no such file. Otherwise it could be a user's file that merely has such a name,
+/// or hold the commits of a living database.
 fn remove_orphan(dir: &Dir, name: &Name) {
     if dir.look(name).may_exist()
         && let Found::Present(database) = dir.database_beside(name)

@@ -49,9 +49,12 @@ impl Engine {
         // left there.
         let mut renewed: BTreeSet<_> =
             replaced.iter().map(|loss| self.vacancy_of(&loss.deletion)).collect();
+        // Otherwise one new file would let the deletion of all its neighbours pass.
         for loss in losses().filter(|loss| loss.fate == Fate::Undecided) {
             renewed.remove(&self.vacancy_of(&loss.deletion));
         }
+        // A file that was made after the mass deletion began, such as a maintenance flag, cannot be a victim of it. The
+        // test for an empty `renewed` only saves a lookup for each deletion.
         let (passing, others): (Vec<&Deletion>, Vec<_>) = fresh.iter().partition(|deletion| {
             let is_newer = deletion.file >= newest;
             is_newer || (!renewed.is_empty() && renewed.contains(&self.vacancy_of(deletion)))
@@ -66,7 +69,9 @@ impl Engine {
         for deletion in &others {
             directories.entry(deletion.parent).or_default().now += 1;
         }
-        // Earlier losses count too, or a directory could be emptied a few files at a time.
+        // Earlier losses count too, or a directory could be emptied a few files at a time. The undecided ones are in
+        // `now` already. Newer files are left out, or a program's temporary files would make its directory look
+        // emptied.
         for loss in
             losses().filter(|loss| loss.fate != Fate::Undecided && loss.deletion.file < newest)
         {
@@ -86,6 +91,8 @@ impl Engine {
             HoldRule::Above { files, .. } => usize::try_from(files).unwrap_or(usize::MAX).max(FEW),
             HoldRule::Off => usize::MAX,
         };
+        // `so_far` is what earlier series have let pass in this way; without it, a slow accident would pass `FEW` files
+        // at a time. All of the few pass or none, since nothing tells which of too many are intended.
         if few.len() <= FEW && so_far.count() + few.len() <= most {
             passing.extend(few);
         }
@@ -100,6 +107,9 @@ impl Engine {
         let mut intact = BTreeSet::new();
         for (id, DirectoryLosses { now, earlier }) in directories {
             let lost = now + earlier;
+            // Without the first test, a large directory that loses file after file would look intact until half of it
+            // was gone. A directory that is not *standing* (on the disk at its path) was removed with its files.
+            // Without the last test, a small directory could be wiped out.
             if lost <= FEW && self.is_standing(*id)? && self.kept_entries(*id, lost)? >= lost {
                 intact.insert(*id);
             }
@@ -127,6 +137,7 @@ impl Engine {
         let mut stack = vec![(top, None)];
         let mut count = 0;
         while let Some((id, mut after)) = stack.pop() {
+            // A deleted file keeps its row until the deletion is committed, and must not count as one that is left.
             if self.seen_stat(id)?.is_none() {
                 continue;
             }

@@ -53,11 +53,16 @@ impl Decisions {
     }
 
     /// Whether a hold is decided. It may still have rows, but must not be listed or decided again.
+    ///
+    /// A second decision could contradict the first, and would apply to just the rows that have not had their turn.
     pub(in crate::engine) fn covers(&self, hold: u32) -> bool {
         self.0.iter().any(|decision| decision.holds.contains(&hold))
     }
 
     /// Whether a rejection is still being carried out, so that files are yet to be brought back.
+    ///
+    /// `pickbox wait` does not succeed meanwhile, or a script would go on while the rejected deletions are still
+    /// missing from the folder.
     pub(in crate::engine) fn has_rejection(&self) -> bool {
         self.0.iter().any(|decision| decision.verdict == Verdict::Hold)
     }

@@ -40,7 +40,9 @@ impl Engine {
     ) -> Result<(), Fatal> {
         // The watcher vouches only if it saw both halves of the rename, has no deletions from inside left to report
         // (`INCOMPLETE`), and saw no change of permissions. Its word covers just the move of this inode, so a row with
-        // another inode, or with wider permissions, is still searched.
+        // another inode, or with wider permissions, is still searched (`is_opened` compares the permissions with
+        // the log, so it also finds an earlier `chmod` that is not committed). If the search were skipped wrongly, the
+        // directory would overtake a deletion that is not reported yet, and other hosts would show that file.
         if hint.has(Hint::PAIRED)
             && !hint.has(Hint::INCOMPLETE.with(Hint::ATTRIBUTES))
             && let Some((id, row)) = self.row_at(parent, name)?
@@ -58,6 +60,9 @@ impl Engine {
         id: LocalId,
         row: &Placed,
     ) -> Result<Option<Blocker>, Fatal> {
+        // A directory that is not in the outbox is only asked about because another row needs it. No change of it is
+        // sent yet, and its search could not be stored. A change that exposes nothing, such as a narrower mode, must
+        // not wait behind a hold.
         if !self.pending.is_queued(id) || !self.is_exposed(id, row)? {
             return Ok(None);
         }
@@ -70,6 +75,7 @@ impl Engine {
             _ => DeletionSearch { directories: vec![(id, None)], ..DeletionSearch::default() },
         };
         self.search_deletions(&mut search)?;
+        // While directories are left to search, a deletion may be among them, so the change waits.
         let blocker = if search.directories.is_empty() {
             self.first_uncommitted(&mut search)?
         } else {
@@ -94,6 +100,7 @@ impl Engine {
         let Some(removals) = self.pending.removals(REMOVALS_MAX) else { return Ok(None) };
         let mut below = Vec::new();
         for id in removals {
+            // `is_within` includes the directory itself, which would then wait for itself.
             if id != directory && self.rows().is_within(id, directory)? {
                 below.push(id);
             }
@@ -113,6 +120,9 @@ impl Engine {
             searched += page.len();
             for (_, id) in page {
                 let Some(row) = self.row(id)? else { continue };
+                // The three states of a deletion, from the latest to the earliest: the row shows it; the file has left
+                // its place and may still turn up as moved (*missing*); only the disk shows it. A file in any of them
+                // is still in the log, and would be exposed.
                 if row.seen.is_none()
                     || self.pending.is_missing(id)
                     || self.is_gone_unreported(id, &row)?
@@ -134,6 +144,7 @@ impl Engine {
         let may_await_watcher = self.clock.now_ms < search.searched_ms.saturating_add(WAIT_MS);
         while let Some(id) = search.rows.last().copied() {
             if let Some(row) = self.row(id)? {
+                // A hold waits for a person. With this blocker the reports say so, and a flush does not wait.
                 if self.pending.is_held(id) {
                     return Ok(Some(Blocker::HeldDeletion));
                 }
@@ -141,6 +152,9 @@ impl Engine {
                 // here, so each would wait for the other. And an empty directory shows no content.
                 let is_leaf =
                     row.base.as_ref().is_some_and(|base| base.view.body != Body::Directory);
+                // The log still has the file while it is missing (it may yet count as deleted), weighing (the deletion
+                // awaits the mass-deletion check), or ahead (in the outbox or in flight). A row that is ahead and
+                // `seen` has its file back, so its change is an edit and no deletion.
                 if self.pending.is_missing(id)
                     || self.pending.is_weighing(id)
                     || (row.seen.is_none() && is_leaf && self.pending.is_ahead(id))
@@ -161,7 +175,8 @@ impl Engine {
     fn is_gone_unreported(&mut self, id: LocalId, row: &Placed) -> Result<bool, Fatal> {
         let Some(seen) = &row.seen else { return Ok(false) };
         let is_gone = match self.look(row.parent, &row.name) {
-            // A mount hides a directory without deleting it.
+            // A mount hides a directory without deleting it. Its root has the kind `Special` and another inode, and no
+            // deletion would ever be reported for it.
             Found::Present(found) => found.kind != Kind::Special && !seen.stat.same_inode(&found),
             // If the daemon may not read the directory, no deletion there will be reported.
             Found::Unknown(FolderError::Blocked { .. }) => false,

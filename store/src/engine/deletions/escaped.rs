@@ -58,10 +58,13 @@ impl Engine {
     ) -> Result<(), Fatal> {
         let held = &self.deletions.held;
         let began_ms = held.series.began_ms();
+        // `Passed` went before there was a mass deletion, and `Beside` during one, as seemingly unrelated. Both are
+        // committed without a hold. The other fates belong to a hold already, or are not decided.
         let has_passed = |loss: &Loss| matches!(loss.fate, Fate::Passed | Fate::Beside);
         let passed =
             held.breaker.losses().filter(|(file, _, loss)| has_passed(loss) && *file < newest);
         let mut passed: Vec<_> = passed.map(|(_, at_ms, loss)| (at_ms, loss.clone())).collect();
+        // Restoring an old file into the directory of an unaffected service would change it behind the service's back.
         passed.retain(|(_, loss)| !spared.at(&loss.deletion.path).is_service());
         // What passed in the held series itself is part of the accident. A deletion from before that series, or one
         // that was let pass beside a hold, may be unrelated.
@@ -98,6 +101,7 @@ impl Engine {
             }
         }
         for (_, Loss { deletion, .. }) in passed {
+            // With this fate the loss is not collected again when further deletions join the hold.
             self.deletions.held.set_fate(deletion.file, Fate::Escaped(number));
             paths.insert(deletion.path);
         }
@@ -141,7 +145,8 @@ impl Engine {
         self.deletions.rejections.take_outcome();
         // The deletions that were in flight at the rejection have to land first, and the log must be applied: otherwise
         // `restore_of` would not find them in the history, and skip their files. A restore that fails is given up in
-        // the end, so none begins without a leader or while writes are halted.
+        // the end, so none begins without a leader or while writes are halted. (`is_live` says that the start has
+        // replayed the log. Writes are halted by a pause or a full disk, for example.)
         while self.outbound.in_flight.is_none()
             && self.is_live()
             && self.knows_leader()
@@ -156,6 +161,8 @@ impl Engine {
                 let _ =
                     outcome.try_send(if is_done { Ok(count) } else { Err(format!("{answer:?}")) });
             });
+            // Nothing is left to restore at these paths, so no entry is needed. The outcome still has to arrive, or the
+            // rejection would never end.
             if count == 0 {
                 reply(Answer::File(FileAnswer::Done(self.index.position().index)));
             } else {
@@ -168,6 +175,8 @@ impl Engine {
         for (decider, answer) in self.deletions.rejections.take_answers(self.clock.now_ms) {
             self.answer_decider(decider, answer)?;
         }
+        // The stored list is cleared, or the next run would restore these paths again, also if a user has deleted them
+        // on purpose since.
         if had_open && !self.deletions.rejections.has_open() {
             self.save_escaped();
         }
@@ -176,6 +185,9 @@ impl Engine {
 
     /// The version that this node deleted last at a path, if the path is still free. A rejection must not undo the
     /// deletion of another host, nor replace a later file.
+    ///
+    /// If the newest old version left the path for another reason than a deletion, the escaped deletion is no longer
+    /// the last thing that happened there, and there is nothing to undo.
     fn own_deletion_at(&self, path: &RelPath) -> Result<Option<HistoryRow>, Fatal> {
         let last = self.index.newest_history(&HistoryFilter::Path(path), 1)?.pop();
         let is_free = self.index.resolve(path)?.is_none();

@@ -21,6 +21,9 @@ pub(in crate::engine) fn is_never_held(
 
 /// Whether a snapshot keeps a version that is being displaced. The version was current until now, so every snapshot
 /// since it was made has it.
+///
+/// Such a version can be restored however full the history is, so holding its overwrite would save nothing. An earlier
+/// snapshot does not have it.
 pub(in crate::engine) fn is_in_snapshot(index: &IndexDb, version: DisplacedVersion) -> bool {
     index.snapshots().all().iter().any(|snapshot| snapshot.index >= version.made)
 }
@@ -33,6 +36,8 @@ pub(in crate::engine) fn is_in_snapshot(index: &IndexDb, version: DisplacedVersi
 pub(in crate::engine) fn is_packed_on_disk(folder: &Folder, path: &RelPath) -> bool {
     let Some((parent, name)) = path.split() else { return false };
     let Some((objects, fan_out)) = parent.split() else { return false };
+    // `git gc` deletes both single objects and the old packs that it has merged into a new one. `objects/pack` must
+    // still exist, or `rm -rf .git` would pass as packing. The same goes for `packed-refs` below.
     if is_loose_object(&fan_out, &name) || is_part_of_pack(&fan_out, &name) {
         return has_of_git(folder, &objects, "pack");
     }
@@ -56,6 +61,8 @@ pub(super) fn repository_of_refs(directory: &RelPath) -> Option<RelPath> {
 /// (gitrepository-layout(5)).
 pub(super) fn is_loose_object(directory: &Name, name: &Name) -> bool {
     let is_hex = |name: &Name| name.as_bytes().iter().all(u8::is_ascii_hexdigit);
+    // The match is exact, since an ordinary file that passed for an object would be deleted without the guard. The hash
+    // has 40 or 64 digits, of which the directory takes two.
     directory.as_bytes().len() == 2
         && matches!(name.as_bytes().len(), 38 | 62)
         && is_hex(directory)
@@ -70,6 +77,8 @@ pub(super) fn is_part_of_pack(directory: &Name, name: &Name) -> bool {
 }
 
 /// Whether one of git's files may be in a directory. A look that fails does not count as absence.
+///
+/// Only a certain absence shows that git has lost the file, or has released a lock.
 pub(super) fn has_of_git(folder: &Folder, directory: &RelPath, name: &str) -> bool {
     folder.look(&directory.join(&Name::made(name.to_owned()))).may_exist()
 }

@@ -60,6 +60,7 @@ impl Engine {
     /// this first version, the first checkout after a start would be held.
     pub(in crate::engine) fn passed_by(&mut self, directory: &RelPath, looks: &[(Name, Stat)]) {
         if let Some((top, _)) = directory.split().filter(|(_, name)| name.as_bytes() == b".git")
+            // The changes of a known index come through `saw_index`, so each walk need not parse it again.
             && !self.deletions.repositories.is_known(&top)
         {
             self.read_index(&top);
@@ -147,6 +148,8 @@ impl Engine {
         let mut refs = BTreeMap::new();
         for id in rows {
             let Some(row) = self.row(*id)? else { continue };
+            // These are git's own files, which no index lists. Without each test, `git gc`, a push of many refs to a
+            // reftable, or `git pack-refs` would be held as a mass deletion.
             if self.is_packed_away(&row)?
                 || self.is_merged_table(&row)?
                 || self.is_packed_ref(&row, &mut refs)?
@@ -158,6 +161,7 @@ impl Engine {
                 continue;
             }
             let Some(path) = self.path_of_row(*id)? else { continue };
+            // Only a path that has lately left the index was removed by git. Any other file may have no copy.
             let Some(top) = self.deletions.repositories.given_up_in(&path).cloned() else {
                 continue;
             };
@@ -185,6 +189,8 @@ impl Engine {
             [(&own, "index"), (&own, "HEAD"), (common, "objects"), (common, "refs")]
         {
             let path = directory.join(&named(name));
+            // A deleted file keeps its row, without `seen`, until its deletion is committed. So the row alone does not
+            // show that the repository is still there.
             let Some(id) = self.resolve_local(&path)? else { return Ok(false) };
             if self.row(id)?.is_none_or(|row| row.seen.is_none()) {
                 return Ok(false);
@@ -205,6 +211,8 @@ impl Engine {
         let Some((packs, _)) = self.row_at(fan_out.parent, &packs)? else { return Ok(false) };
         let names = self.tables()?.children(packs, None, PACKS_MAX)?;
         for (name, id) in names {
+            // Only a `.pack` has objects; the files beside it are indexes of it. It must still be on the disk (`seen`),
+            // or the rows of deleted packs would excuse `rm -rf .git`.
             if name.as_bytes().ends_with(b".pack")
                 && self.row(id)?.is_some_and(|pack| pack.seen.is_some())
             {
@@ -217,6 +225,8 @@ impl Engine {
     /// Whether a row was a table of refs, or the lock of one, in a repository that still has its list of tables. git
     /// writes a table for each ref of a push, and deletes it when it merges tables.
     fn is_merged_table(&self, row: &Placed) -> Result<bool, Fatal> {
+        // The name of each table begins with its first update number in hexadecimal. Without a list on the disk, the
+        // repository itself is being deleted, and the refs in the tables are lost.
         Ok(row.name.as_bytes().starts_with(b"0x")
             && self
                 .row_at(row.parent, &named(reftable::LIST))?
@@ -225,6 +235,9 @@ impl Engine {
 
     /// Whether a row was a ref that `packed-refs` has now with the same value. `read` caches the values of each
     /// repository.
+    ///
+    /// A ref with a newer value than the packed one would lose its commits, so it is not enough that `packed-refs`
+    /// exists.
     fn is_packed_ref(
         &self,
         row: &Placed,

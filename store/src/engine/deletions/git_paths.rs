@@ -24,6 +24,7 @@ pub(super) fn candidates(from: &RelPath, written: &[u8]) -> Vec<RelPath> {
     if written.len() > PATH_BYTES_MAX {
         return Vec::new();
     }
+    // A relative path means the same on every host, so it has only one reading.
     if !written.starts_with(b"/") {
         return follow(from, parts(written)).into_iter().collect();
     }

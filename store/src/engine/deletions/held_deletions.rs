@@ -114,6 +114,9 @@ impl HeldDeletions {
 
     /// Whether the fresh deletions may be weighed: the watcher has reported all that it knows, or they have waited long
     /// enough. The end of a walk is always awaited, since it may show that the files were only moved.
+    ///
+    /// Weighing while the watcher is still `gathering` would cut `rm -r` into parts, of which the first could pass.
+    /// Without the time limit, a program that deletes all the time would keep every deletion from being sent.
     pub(super) fn is_reported(&self, now_ms: u64) -> bool {
         !self.walking && (!self.gathering || self.series.waited_ms(now_ms) >= WAIT_MS_MAX)
     }
@@ -164,6 +167,8 @@ impl HeldDeletions {
 
     /// Whether at least half of the losses of a hold were replaced. One new file must not end a hold that was made for
     /// one file too many.
+    ///
+    /// `replaced > 0` is for a hold without counted losses, which would otherwise end although nothing was replaced.
     pub(super) fn is_mostly_replaced(&self, number: u32) -> bool {
         self.holds
             .get(&number)
@@ -175,6 +180,9 @@ impl HeldDeletions {
     /// Only a young hold for the number of files can end so: new files do not bring back bytes that no history has room
     /// for. With the rule off, the breaker would find nothing wrong with any hold, so a hold from an earlier run is
     /// left to a person.
+    ///
+    /// A hold is young for the window. After that the breaker forgets its losses, and would find no mass deletion
+    /// although the files are still gone.
     pub(super) fn releasable(&self, now_ms: u64) -> Vec<u32> {
         let is_young =
             |facts: &HoldFacts| facts.kind == HoldKind::Deletions && now_ms < facts.young_until_ms;
@@ -216,6 +224,7 @@ impl HeldDeletions {
         for (number, facts) in
             self.holds.iter_mut().filter(|(_, facts)| facts.kind != HoldKind::Rules)
         {
+            // The upper limit is for a wall clock that was set back, which would keep the hold young for longer.
             let left_ms = (facts.since_ms + WINDOW_MS).saturating_sub(wall_ms).min(WINDOW_MS);
             if left_ms > 0 {
                 facts.young_until_ms = now_ms + left_ms;
@@ -235,6 +244,8 @@ impl HeldDeletions {
         let of_overwrites = self.holds.iter().rfind(|(_, held)| held.kind == HoldKind::Overwrites);
         let of_overwrites = of_overwrites
             .map(|(number, facts)| HoldNote { number: *number, since_ms: facts.since_ms });
+        // Deletions a window after the last ones are another accident, and get a decision of their own. A hold that is
+        // no longer in `holds` was decided, and a late answer about it must not apply to new deletions.
         let recent = self
             .newest
             .filter(|(note, until)| *until >= now_ms && self.holds.contains_key(&note.number));
@@ -290,6 +301,7 @@ pub(super) fn chosen(
         HoldChoice::All => Ok(undecided),
         HoldChoice::One(id) => {
             let (node, number) = id.rsplit_once('-').unwrap_or((node_name, id));
+            // Each node numbers its own holds, so the number alone could decide another hold than the one meant.
             if node != node_name {
                 return Err(format!(
                     "there is no hold {id}, because no host is named {node}; `pickbox held` lists the ids"

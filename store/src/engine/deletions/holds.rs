@@ -43,12 +43,15 @@ impl Engine {
         // Each service's changes are queued apart from those of the rest of the folder.
         self.note_zone(id)?;
         match row.hold {
+            // The row stores an approval of its deletion, or of an overwrite that has become a deletion. Weighing it
+            // again, as after a restart, would ask the person a second time.
             Some(HoldState::Approved | HoldState::OverwriteApproved) => {
                 self.pending.approve_deletion(id);
             }
             // This comes before the stored hold, so that a new rule also frees a row that was held earlier.
             _ if self.is_never_held_row(row)? => self.pending.approve_deletion(id),
-            // The row was held before, perhaps in the last run.
+            // The row was held before, perhaps in the last run. Weighed anew, it could pass without a decision, since
+            // the breaker forgets. That includes a held overwrite whose file is gone now.
             Some(HoldState::Held(note) | HoldState::Overwrite(note)) => {
                 self.deletions.held.note_hold(note, row.parent);
                 self.pending.hold(id, note.number);
@@ -57,7 +60,8 @@ impl Engine {
             None | Some(HoldState::Rules(..)) => {
                 let before = self.pending.weighing_count();
                 self.pending.check_deletion(id);
-                // Only a new deletion prolongs the series, and not a row that is compared again.
+                // Only a new deletion prolongs the series, and not a row that is compared again. Otherwise each walk
+                // would delay the decision.
                 if self.pending.weighing_count() > before {
                     // The rows of the intake still count as weighing, but belong to a series that is decided.
                     let decided =
@@ -94,6 +98,7 @@ impl Engine {
             if let Some(row) = self.row(id)?
                 && (self.is_never_held_row(&row)? || matches!(row.hold, Some(HoldState::Rules(..))))
             {
+                // An exempt file must not go on counting, or it would get other deletions held.
                 if let Some(base) = row.base {
                     self.deletions.held.breaker.remove(base.id);
                 }
@@ -106,10 +111,13 @@ impl Engine {
     /// Stores the inode of a deleted file, because it may turn up elsewhere.
     pub(in crate::engine) fn remember_gone(&mut self, id: LocalId, row: &Placed) {
         let Some(Seen { stat, body, .. }) = &row.seen else { return };
-        // Inode numbers are reused. Without a birth time, a new file could be taken for the deleted one.
+        // Inode numbers are reused. Without a birth time, a new file could be taken for the deleted one. The limit
+        // bounds the memory in a mass deletion.
         if stat.btime != Time::default() && self.deletions.held.gone.len() < GONE_MAX {
             // With the change time, a file that turns up unchanged gets the content of its base without being read. So
-            // the time is kept only if that content is certain, and not suspected of corruption.
+            // the time is kept only if that content is certain, and not suspected of corruption. Without these tests,
+            // the old hash would be given to other bytes: an edit that is not sent yet, a write that the times may hide
+            // (`certain_content`), or a file that is waiting to be checked for damage (`risk`).
             let is_as_base = body.as_ref() == row.base.as_ref().map(|base| &base.view.body)
                 && self.certain_content(id, row).is_some()
                 && self.scrubs.doubts.risk(id).is_none();
@@ -120,6 +128,8 @@ impl Engine {
 
     /// The row of a deleted file with this inode: the file was moved. That counts only while the deletion awaits the
     /// mass-deletion check; afterwards the file is a new one.
+    ///
+    /// After the check (`is_weighing` is false), the deletion is on its way to the log or in a hold.
     pub(in crate::engine) fn gone_as(
         &self,
         stat: &Stat,
@@ -127,6 +137,8 @@ impl Engine {
         let Some((id, btime, _)) = self.deletions.held.gone.get(&stat.ino).copied() else {
             return Ok(None);
         };
+        // The birth time and the kind tell the deleted file from a new one that reuses its inode number, which would be
+        // sent as a rename of it. A row that is `seen` has a file again, and must not be taken from that.
         let is_same =
             |row: &Placed| btime == stat.btime && row.seen.is_none() && is_kind(row, stat);
 
@@ -214,7 +226,9 @@ impl Engine {
         let Some(mut intake) = self.deletions.intake.take() else { return Ok(()) };
         for id in intake.rows.split_off(intake.rows.len().saturating_sub(self.deletions.slice_rows))
         {
-            // Since the decision, the file may have come back, or have been changed on another host.
+            // Since the decision, the file may have come back, or have been changed on another host. Its deletion then
+            // no longer awaits the check (`is_weighing`), or the row shows a file. Holding it would keep that file from
+            // being replicated.
             if self.pending.is_weighing(id) && self.seen_stat(id)?.is_none() {
                 self.enter_hold(id, intake.hold, HoldState::Held(intake.hold))?;
             }
@@ -261,7 +275,8 @@ impl Engine {
 
     /// The numbers of the holds that a person means.
     pub(super) fn chosen_holds(&self, choice: &HoldChoice) -> Result<Vec<u32>, String> {
-        // The holds of the former run are found again when the log has been replayed.
+        // The holds of the former run are found again when the log has been replayed. Until then (`is_live`), a hold
+        // may have only some of its rows, and a decision would miss the rest.
         if !self.is_live() {
             return Err(format!(
                 "{} has just started, and lists its held deletions only after it has caught up with the cluster. \
@@ -311,6 +326,8 @@ impl Engine {
         }
         // A decision starts a new count. With the old one, the next single deletion would be held again.
         self.deletions.held.breaker = Breaker::default();
+        // The count of overwritten bytes is reset only if it caused a hold. Approving some deletions says nothing about
+        // the room in the histories.
         if self.deletions.held.open(&self.pending).any(HoldFacts::lacks_room) {
             self.overwrites_decided(verdict);
         }
@@ -382,7 +399,8 @@ impl Engine {
     /// Approves (`Verdict::Pass`) or rejects (`Verdict::Hold`) the held change of one row.
     fn decide_row(&mut self, verdict: Verdict, turn: Turn) -> Result<(), Fatal> {
         let (Turn::First(id) | Turn::Last(id)) = turn;
-        // Since the decision, the file may have come back, or have been changed on another host.
+        // Since the decision, the file may have come back, or have been changed on another host. The decision is not
+        // about that state: a rejection would replace a file that a user has put back.
         if !self.pending.is_held(id) {
             return Ok(());
         }
@@ -392,6 +410,7 @@ impl Engine {
         };
         let is_deleted_directory = row.seen.is_none()
             && row.base.as_ref().is_some_and(|base| base.view.body == Body::Directory);
+        // On its second turn (`Last`) its entries are done, and putting it off again would never end.
         if is_deleted_directory && turn == Turn::First(id) {
             // Neither its deletion nor the removal of its row may come before those of its entries.
             let depth = self.depth(&row)?;
@@ -399,6 +418,8 @@ impl Engine {
             return Ok(());
         }
         if verdict == Verdict::Pass {
+            // Only `OverwriteApproved` is taken off the row again when nothing is left to overwrite (`stays_held`), so
+            // that the approval does not cover later changes of a file that still exists.
             let approval = match row.hold {
                 Some(HoldState::Overwrite(_) | HoldState::Rules(..)) => {
                     HoldState::OverwriteApproved

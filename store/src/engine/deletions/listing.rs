@@ -72,6 +72,7 @@ impl Engine {
     fn held_row(&self, id: LocalId) -> Result<Option<HeldRow>, Fatal> {
         let Some(hold) = self.pending.hold_of(id) else { return Ok(None) };
         let Some(row) = self.row(id)? else { return Ok(None) };
+        // The base tells the kind, since a deleted row has no `seen`.
         let is_directory = row.base.as_ref().is_some_and(|base| base.view.body == Body::Directory);
         // Of the directories only a held rename is named, which is how clients tell it from a deletion.
         let facts = || self.deletions.held.holds.get(&hold);
@@ -97,6 +98,8 @@ impl Engine {
             let mut paths = Vec::new();
             if !rules.is_empty() {
                 engine.each_record_below(FileId::ROOT, |path, _, record| {
+                    // Only files are listed. `certainly_by` leaves out a path whose rules are not known yet, which may
+                    // well stay in the tree.
                     let is_listed =
                         record.body != Body::Directory && rules.certainly_by(path, false).is_some();
                     if is_listed {
@@ -118,6 +121,8 @@ impl Engine {
         list: impl FnOnce(&mut Self) -> Result<Vec<RelPath>, Fatal>,
     ) -> Result<Answer, Fatal> {
         let all = match self.deletions.held.listed.take() {
+            // The kept list may be that of another client's hold. And a first page (`skip` is 0) must show the present
+            // files, not those of a listing that was broken off.
             Some((listed, all)) if listed == number && skip > 0 => all,
             _ => list(self)?,
         };

@@ -121,6 +121,7 @@ impl Engine {
         let deletions = self.deletions_of(survey.next_rows(self.deletions.slice_rows))?;
         let kept = self.kept_by_git(&deletions.iter().map(|deletion| deletion.row).collect())?;
         for deletion in deletions {
+            // Equal files share one search for a copy. Repeating it for each would take quadratic time.
             if let DeletedKind::File(_, content) = deletion.kind
                 && !survey.knows_content(content)
             {
@@ -176,6 +177,8 @@ impl Engine {
     ) -> Result<BTreeMap<ContentId, usize>, Fatal> {
         let mut surviving_copies = BTreeMap::new();
         for (content, count) in data_loss::by_content(gone) {
+            // If the survey found no copy, that is believed although one may have come since: the error only leads to a
+            // hold. A copy that it did find may be gone, so it is looked for again.
             if !survey.may_have_copy(content) {
                 continue;
             }
@@ -208,8 +211,11 @@ impl Engine {
     /// yet. The log alone would not do: it still lists the other files of the same mass deletion, and equal files would
     /// excuse each other.
     pub(super) fn still_has_content(&self, id: FileId, content: ContentId) -> Result<bool, Fatal> {
+        // A file without a row has yet to be placed here, so nobody here has deleted it.
         let Some(local) = self.row_of(id)? else { return Ok(true) };
         let Some(row) = self.row(local)? else { return Ok(true) };
+        // A copy that was deleted or overwritten here is about to leave the log too. One that is not read yet may have
+        // been overwritten, and does not count either.
         Ok(row.seen.is_some() && row.content() == Some(content))
     }
 }

@@ -22,7 +22,8 @@ pub(in crate::engine) struct Overwrites {
     /// The bytes that this node has displaced into snapshots since it last asked. The reported `pinnable_bytes` do not
     /// include them yet.
     pub(super) pinned_bytes: u64,
-    /// The few files that change constantly, and pass although overwrites are held.
+    /// The few files that change constantly, and pass although overwrites are held. A log or a database in use would
+    /// otherwise stop replicating until a person decides. With more than a few, a mass overwrite could pass this way.
     pub(super) busy: BTreeSet<FileId>,
 }
 

@@ -78,8 +78,9 @@ impl Engine {
         self.set_meta(COUNT_ROW, &bytes.map_err(|_| Fatal::Encode)?)
     }
 
-    /// Whether overwrites can be held. The only node of a cluster has nowhere to take the old versions from. Before
-    /// `Level::RULES`, some member may still run a version without this check.
+    /// Whether overwrites can be held. The only node of a cluster has nowhere to take the old versions from, so a
+    /// rejection could restore nothing. Before `Level::RULES`, an admin may still go back to the former version, which
+    /// could not read a row with `HoldState::Overwrite`.
     pub(super) fn has_brake(&self) -> bool {
         self.deletions.overwrites.rule != BrakeRule::Off
             && self.index.level() >= Level::RULES
@@ -116,6 +117,8 @@ impl Engine {
         row: &Placed,
         draft: &DraftCount,
     ) -> Result<Result<HistoryCost, Blocker>, Fatal> {
+        // Only holds for lack of room matter here: one for the number of files says nothing about the histories. Such a
+        // hold *covers* the directories in which it has rows.
         let open = || self.deletions.held.open(&self.pending).filter(|hold| hold.lacks_room());
         let is_holding = open().next().is_some();
         let is_covered = open().any(|hold| hold.covers(row.parent));
@@ -137,6 +140,8 @@ impl Engine {
             return Ok(Err(Blocker::HistoryRoom));
         }
         let mut room = self.deletions.overwrites.count.room;
+        // The extra room is only for the time of a hold, or it would just raise the limit. Large files, and those in
+        // the directories of the accident, would use it up at once.
         if is_holding && !is_covered && version.size <= INLINE_BYTES_MAX {
             // A hold must not keep a renewed certificate back, so small files elsewhere may use some of the spare tenth.
             room = HistoryRoom {
@@ -163,6 +168,7 @@ impl Engine {
         room: HistoryRoom,
         draft: &DraftCount,
     ) -> Option<HistoryCost> {
+        // An empty file has no bytes to keep, and a history stores equal contents once.
         if version.size == 0 || draft.contents.contains(&content) {
             return Some(HistoryCost::Nothing);
         }
@@ -179,11 +185,18 @@ impl Engine {
     /// have borrowed.
     fn takes_room(&self, id: LocalId, row: &Placed) -> Result<bool, Fatal> {
         let is_large = row.seen.as_ref().is_some_and(|seen| seen.stat.size > INLINE_BYTES_MAX);
+        // A file with a base is weighed by the version that it displaces. A small one travels in the log and takes
+        // little space, so a lock file or a certificate still goes. A directory can have a large size too, but has no
+        // `content` to send.
         Ok(row.base.is_none() && is_large && row.content().is_some() && self.is_weighed(id, row)?)
     }
 
     /// Whether the brake applies to the change of a row. An approved change is not held a second time. Ignore files and
-    /// paths with `hold=never` are exempt.
+    /// paths with `hold=never` are exempt. If an edited ignore file were held, every change that its new rules match
+    /// would wait too.
+    ///
+    /// A draft also asks about rows outside the outbox, because other rows need them. Their changes are not sent yet,
+    /// and may be unread or in a hold already. They are weighed once they are queued.
     fn is_weighed(&self, id: LocalId, row: &Placed) -> Result<bool, Fatal> {
         Ok(self.has_brake()
             && self.pending.is_queued(id)
@@ -199,6 +212,8 @@ impl Engine {
             DeletedKind::File(version, _) => Some(version.bytes()),
             DeletedKind::Directory | DeletedKind::Symlink => None,
         });
+        // A single deletion must leave at once, and is still weighed by itself when it is proposed. A series that fits
+        // into `ROOM_MIN` passes whatever the answers are.
         let is_mass = fresh.len() > 1 && versions.fold(0, u64::saturating_add) > ROOM_MIN.bytes;
         if is_mass && self.has_brake() { self.ask_for_room(ASK_MS) } else { Ok(true) }
     }
@@ -225,7 +240,9 @@ impl Engine {
         if !self.fit_into_histories(fresh.iter())? {
             return Ok(Some(newest));
         }
-        // The rest of a series that is held belongs to it, although it would fit by itself.
+        // The rest of a series that is held belongs to it, although it would fit by itself. Otherwise a slow `rm -r`
+        // would pass in parts. Only a loss that was held since this series began shows that; a later series is judged
+        // by itself.
         let held = &self.deletions.held;
         let goes_on = |(_, at_ms, loss): (_, u64, &Loss)| {
             at_ms >= held.series.began_ms() && matches!(loss.fate, Fate::Held(_))
@@ -294,7 +311,7 @@ impl Engine {
         if !self.is_weighed(id, row)? {
             return Ok(None);
         }
-        // An edit of an outdated version becomes a conflict copy.
+        // An edit of an outdated version becomes a conflict copy. It replaces nothing, so it needs no room.
         let record = self.index.record(base.id)?.filter(|record| record.version == base.version);
         let Some((version, content)) = record.as_ref().and_then(version_of) else {
             return Ok(None);
@@ -305,6 +322,7 @@ impl Engine {
         {
             return Ok(None);
         }
+        // The bytes stay in the folder in another file, so no history has to keep them.
         if self.has_other_holder(base.id, content)? {
             return Ok(None);
         }
@@ -327,6 +345,9 @@ impl Engine {
     }
 
     /// Whether a snapshot keeps a version, and the other nodes have space for that.
+    ///
+    /// If they have not, the version counts like any other. Otherwise a single snapshot would let overwrites fill their
+    /// disks.
     fn stays_pinned(&self, version: DisplacedVersion, drafted_bytes: u64) -> bool {
         let state = &self.deletions.overwrites;
         let needed =
@@ -337,6 +358,7 @@ impl Engine {
 
     /// Whether a file is rewritten again and again. Only a few count as that, so that a mass cannot pass in this way.
     fn is_busy_file(&mut self, id: LocalId, file: FileId) -> Result<bool, Fatal> {
+        // A file that was admitted stays so, and does not take a second one of the few places.
         if self.is_sent_from_copy(id) || self.deletions.overwrites.busy.contains(&file) {
             return Ok(true);
         }
@@ -456,12 +478,15 @@ impl Engine {
         else {
             return Ok(false);
         };
-        // Until the log is applied, `decision` rests on an outdated tree, and must not end a hold.
+        // Until the log is applied, `decision` rests on an outdated tree, and must not end a hold. The row keeps its
+        // hold state. Nothing is proposed during the replay, and all rows are compared again after it.
         if !self.is_live() {
             return Ok(false);
         }
         let displaces = match (decision, &row.base) {
-            // A new file is in a hold because it takes the histories' room, or is a new ignore file.
+            // A deletion displaces the version as an overwrite does. A new file is in a hold because it takes the
+            // histories' room, or is a new ignore file. `Create` with a base means that the log has deleted the file,
+            // so no version is left to protect.
             (Decision::Delete, _) | (Decision::Create, None) => true,
             // A directory is held only for a rename.
             (Decision::Propose(parts), _) if row.is_seen_directory() => parts.place == Part::Change,
@@ -487,6 +512,7 @@ impl Engine {
                 self.pending.hold(id, note.number);
                 return Ok(true);
             }
+            // A rule `hold=never` that was set meanwhile frees the row.
             HoldState::Overwrite(note) if displaces && !self.is_never_held_row(row)? => {
                 self.deletions.held.note_hold(note, row.parent);
                 self.deletions.held.note_kind(note.number, HoldKind::Overwrites);
@@ -524,6 +550,8 @@ impl Engine {
             if new == content_of(touch.before.as_ref()) {
                 continue;
             }
+            // A restore frees room in the count, and is not counted itself, or undoing an accident would lead to a
+            // hold.
             let is_restore = count > 1 && self.count_restore(touch)?;
             // Only this node's own edits count. The writes of clients are other operations.
             let op = change.ops.get(touch.op).filter(|_| origin == self.me && !is_restore);

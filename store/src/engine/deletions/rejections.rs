@@ -157,6 +157,7 @@ impl OpenRejections {
     /// Answers the clients, because the node stops. The next run restores the rest.
     pub(in crate::engine) fn give_up(&mut self) {
         for (decider, answer) in self.take_answers(u64::MAX) {
+            // Only a client's answer can be given from here. One for another node needs the engine to send it.
             if let Decider::Client(request) = decider {
                 (request.reply)(answer);
             }
@@ -183,6 +184,7 @@ impl OpenRejections {
 
     /// The paths of the next restore, and where its outcome goes. `None` while another one is under way.
     pub(super) fn next_restore(&mut self) -> Option<(Vec<RelPath>, Sender<RestoreOutcome>)> {
+        // `done` moves on only with an outcome, so a second restore would be of the same files.
         if self.restoring.is_some() {
             return None;
         }
@@ -196,6 +198,7 @@ impl OpenRejections {
     pub(super) fn take_outcome(&mut self) {
         let outcome = match self.restoring.as_ref().map(Receiver::try_recv) {
             None | Some(Err(TryRecvError::Empty)) => return,
+            // A request that was dropped without an answer counts as failed, or no further restore would ever begin.
             Some(outcome) => outcome.unwrap_or_else(|error| Err(error.to_string())),
         };
         self.restoring = None;
@@ -222,6 +225,8 @@ impl OpenRejections {
         let mut answers = Vec::new();
         self.open.retain(|_, open| {
             let has_ended = open.done == open.escaped.len();
+            // Without the time limit, the client would give up on a long restore, and report a failure although the
+            // rejection has taken effect. The restores go on after the answer.
             if has_ended || now_ms >= open.answer_ms {
                 answers.extend(open.take_answer());
             }

@@ -107,7 +107,9 @@ impl Engine {
     /// Whether a lost file is on the disk again, or is about to be placed.
     fn is_back(&self, loss: &Loss) -> Result<bool, Fatal> {
         let Deletion { row, file, .. } = loss.deletion;
-        // This spares a large hold three lookups for each of its files.
+        // This spares a large hold three lookups for each of its files. A row that still awaits the mass-deletion check
+        // (`is_weighing`), or is still in its hold, is still deleted. A loss that has passed has no such state, and has
+        // to be looked up.
         let still_waits = match loss.fate {
             Fate::Undecided => self.pending.is_weighing(row),
             Fate::Held(number) => self.hold_of_deletion(row) == Some(number),
@@ -116,14 +118,19 @@ impl Engine {
         if still_waits {
             return Ok(false);
         }
+        // The same file is on the disk again. A row that stands for another file by now does not bring this one back.
         if self.file_of(row)? == Some(file) && self.seen_stat(row)?.is_some() {
             return Ok(true);
         }
         // The log has the file, but not at the row that was deleted: it has another row, or will be placed anew.
+        // Without the first test, each deletion that is not committed yet would count as back, and without the second,
+        // each committed one.
         Ok(self.row_of(file)? != Some(row) && self.index.record(file)?.is_some())
     }
 
     /// The hold of a row, if that shows without a lookup that the row's file is deleted.
+    ///
+    /// A hold of overwrites or ignore rules also has rows whose files exist.
     fn hold_of_deletion(&self, row: LocalId) -> Option<u32> {
         self.pending.hold_of(row).filter(|number| self.deletions.held.has_only_deletions(*number))
     }
@@ -131,6 +138,9 @@ impl Engine {
     /// Whether a deleted file can still be restored if a new one makes up for it. With the brake on overwrites, its
     /// bytes either fit the histories or are held. Without it, only small files are safe: every node copies them from
     /// the log.
+    ///
+    /// Without this test, a program that replaces large files under new names, as ransomware does, would pass, and
+    /// their old bytes might be kept nowhere.
     fn stays_in_history(&self, deletion: &Deletion) -> bool {
         self.has_brake()
             || !matches!(deletion.kind, DeletedKind::File(version, _) if version.size > INLINE_BYTES_MAX)
@@ -164,10 +174,14 @@ impl Engine {
                     let Some(kind) = row.seen.as_ref().map(|seen| seen.stat.kind) else { continue };
                     let came = self.arrival_of(&row)?.max(above);
                     if kind == Kind::Directory {
+                        // If the directory itself has stayed, only its own files count. Otherwise a busy cache in a
+                        // subdirectory would excuse the deletions above it.
                         if vacancy.is_whole {
                             stack.push((id, came));
                         }
                     } else if came >= first && !self.deletions.vacancies.is_spent(id) {
+                        // An older file was there beside the deleted ones, and replaces nothing. If a file could be
+                        // spent twice, a few new ones would excuse series after series.
                         found.push((came, id));
                     }
                 }
@@ -185,6 +199,7 @@ impl Engine {
     /// The entry that gave a row its place; the highest one if the log does not have that yet.
     fn arrival_of(&self, row: &Placed) -> Result<Index, Fatal> {
         let Some(base) = &row.base else { return Ok(Index::MAX) };
+        // It was just moved here, so it is as new in this place as a file without a base.
         if self.place_of(row)? != base.view.place {
             return Ok(Index::MAX);
         }

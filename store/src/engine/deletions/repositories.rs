@@ -83,6 +83,7 @@ impl Repositories {
 
     /// Notes the name of the directory that the file `.git` of a work tree leads to, or that it has no such file.
     pub(super) fn set_link(&mut self, top: &RelPath, name: Option<Name>) {
+        // The old link goes first, so that a known work tree can change its link even if the map is full.
         self.links.remove(top);
         if let Some(name) = name
             && self.links.len() < LINKS_MAX
@@ -110,6 +111,8 @@ impl Repositories {
         let known = self.known.entry(top.clone()).or_default();
         let len = others - known.len();
         known.update(named, now_ms);
+        // The limit bounds the memory. Without the repository, a checkout there may be held, but nothing passes
+        // wrongly.
         if len + known.len() > NAMES_MAX {
             self.known.remove(top);
         }

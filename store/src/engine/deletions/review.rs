@@ -33,6 +33,8 @@ impl Engine {
     /// Begins a review if one is due, and does a slice of it.
     pub(super) fn reviews_pass(&mut self) -> Result<(), Fatal> {
         let now_ms = self.clock.now_ms;
+        // While the node is halted, its rows may not show the disk. While rows enter or leave a hold, a review could
+        // send deletions that a person has just rejected.
         if !self.may_weigh() {
             self.deletions.reviews.put_off(now_ms);
             return Ok(());
@@ -55,6 +57,9 @@ impl Engine {
     fn is_review_due(&self) -> bool {
         let now_ms = self.clock.now_ms;
         let due_ms = self.deletions.reviews.due_ms(self.deletions.vacancies.arrived_ms());
+        // The watcher has reported all deletions that it knows (`is_reported`), and none awaits the mass-deletion
+        // check. Otherwise the count would lack the rest of the accident, and the hold could end too early. `is_busy`
+        // says here that a flush waits.
         let is_calm = self.deletions.held.is_reported(now_ms) && self.pending.weighing_count() == 0;
         self.deletions.reviews.is_busy()
             || (is_calm && due_ms.is_some_and(|due_ms| due_ms <= now_ms))
@@ -73,6 +78,8 @@ impl Engine {
 
     /// Takes the files that are no losses any more out of the count, and ends the holds that have no reason left.
     fn end_review(&mut self, survey: &Survey) -> Result<(), Fatal> {
+        // This is asked again, since a hold may have outlived the breaker's window during the survey. Its losses would
+        // be forgotten, and it would end although its files are still gone.
         let young = self.deletions.held.releasable(self.clock.now_ms);
         if young.is_empty() {
             return Ok(());
@@ -87,6 +94,8 @@ impl Engine {
                 .iter()
                 .filter(|deletion| kept.contains(&deletion.row) || !lost.contains(&deletion.file))
             {
+                // git has the file (`kept`), or a remaining file has its content (not `lost`). Only a file that was
+                // still counted adds to the replaced ones, or each review would add it again.
                 if self.deletions.held.breaker.remove(deletion.file).is_some() {
                     self.deletions.held.note_replaced(*number);
                 }

@@ -47,6 +47,8 @@ impl Reviews {
     pub(in crate::engine) fn delays(&self, awaited: ReviewNumber) -> bool {
         // Reviews that are owed later do not count, or steady arrivals would delay the flush for ever.
         let has_yet_to_begin = self.is_awaited && awaited > self.last_begun;
+        // The awaited review is the one that runs, or comes after it. `is_awaited` above is false once the review was
+        // put off, and the flush would then wait for as long as the halt lasts.
         let is_running = self.running.is_some() && awaited >= self.last_begun;
         has_yet_to_begin || is_running
     }

@@ -52,10 +52,12 @@ impl Engine {
     ) -> Result<bool, Fatal> {
         let rule = self.deletions.held.rule;
         let files = self.folder_size().files;
-        // Without any ignore rules, the rename of a directory ignores nothing.
+        // Without any ignore rules, the rename of a directory ignores nothing. The test saves a search of the
+        // directory.
         let can_ignore = is_ignore_file(&row.name)
             || (row.is_seen_directory() && !self.sightings.ignoring.is_empty());
-        // A queued row that has a hold state was approved, and is not held again.
+        // A queued row that has a hold state was approved, and is not held again. A row outside the outbox is only
+        // asked about because another one needs it. Its change is not sent yet, and is counted once it is queued.
         let is_undecided = can_ignore && row.hold.is_none() && self.pending.is_queued(id);
         // Below this level, ignored files stay in the tree. In a small folder, even all files are under the limit.
         let may_hold =
@@ -75,7 +77,9 @@ impl Engine {
             now_ms < change.at_ms + WINDOW_MS && (change.row, change.content) != (id, content)
         });
         let sum = lately.iter().map(|change| change.count).fold(count, u64::saturating_add);
-        // The share is that of the tree before the first of these changes. One that ignores nothing always passes.
+        // The share is that of the tree before the first of these changes, since the present one has already lost their
+        // files. A change that ignores nothing always passes, or a harmless edit would be held for what earlier ones
+        // did.
         let files_before = lately.first().map_or(files, |change| change.files);
         if count == 0 || !rule.is_exceeded(sum, files_before) {
             if count > 0 {
@@ -101,6 +105,8 @@ impl Engine {
     /// rename is sent, so holding the new one would leave the other hosts without either.
     fn takes_a_place(&self, id: LocalId) -> Result<bool, Fatal> {
         let Some(path) = self.path_of_row(id)? else { return Ok(false) };
+        // The log still has the old directory at this path, or it has left the path in the last ten minutes
+        // (`was_left`): the first half of the swap may be committed already.
         Ok(self.index.resolve(&path)?.is_some()
             || self.deletions.vacancies.was_left(&path, self.clock.now_ms))
     }
@@ -127,6 +133,9 @@ impl Engine {
 
     /// The replicated files below a directory for which `ignored_as` gives the path at which they will be ignored.
     /// Files that are ignored already do not count, nor those with `hold=never` at the old or the new path.
+    ///
+    /// `certainly_by` finds no match while the rules for a path are not known yet, so that missing rules do not count
+    /// as ignoring.
     fn newly_ignored(
         &mut self,
         directory: FileId,

@@ -26,11 +26,14 @@ impl Engine {
         let held = &self.deletions.held;
         let mut spared = Vec::new();
         for (directory, _) in self.order.services.zones().services() {
+            // A directory without a row keeps no files, so there is nothing to spare. Files from `newest` on are left
+            // out of its losses below, or the temporary files of a busy service would count against it.
             let Some(top) = self.resolve_local(directory)? else { continue };
             let is_its = |loss: &Loss| loss.deletion.path.is_within(directory);
             let losses =
                 || held.breaker.losses().filter(|(file, _, loss)| *file < newest && is_its(loss));
-            // Some of its files are held already, so the accident has reached it.
+            // Some of its files are held already, so the accident has reached it. Sending the rest would delete on the
+            // standbys what a rejection is meant to keep.
             if losses().any(|(.., loss)| self.pending.is_held(loss.deletion.row)) {
                 continue;
             }
@@ -39,7 +42,8 @@ impl Engine {
             if held.breaker.is_mass_among(held.rule, is_its) || !self.fit_into_histories(own)? {
                 continue;
             }
-            // A small service stays under the limits even if it is wiped out.
+            // A small service stays under the limits even if it is wiped out. So it must keep as many files as it has
+            // lost, and at least one, since deleted files that have a copy are no losses.
             if self.holds_files(top, losses().count().max(1))? {
                 spared.push(directory.clone());
             }

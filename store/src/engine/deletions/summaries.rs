@@ -80,6 +80,7 @@ impl HoldSummaries {
         if let Some(path) = row.path {
             summary.by_path.remove(&(path, id));
         }
+        // The hold has ended with its last row. Its number is never used again, so the summary would stay for ever.
         if summary.files + summary.directories == 0 {
             self.holds.remove(&row.hold);
         }

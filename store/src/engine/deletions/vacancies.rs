@@ -82,6 +82,7 @@ impl Vacancies {
 
     pub(super) fn directory_renamed(&mut self, from: RelPath, to: RelPath, now: Moment) {
         self.expire(now.at_ms);
+        // The limit bounds the memory. A rename that is not remembered can only lead to a needless hold.
         if self.renamed.len() < RENAMES_MAX {
             self.renamed.insert(to, (from, now));
         }
@@ -119,6 +120,8 @@ impl Vacancies {
         let mut at = RelPath::root();
         for name in path.names() {
             at = at.join(&name);
+            // Without the comparison, one deletion of a directory would make its whole tree the place of later files,
+            // and any new file in that tree would excuse their deletion.
             if self.deleted.get(&at).is_some_and(|deleted| deleted.index > file.index) {
                 return Vacancy { directory: at, is_whole: true };
             }
@@ -128,6 +131,8 @@ impl Vacancies {
 
     /// The path that a deleted directory had before its last rename.
     pub(super) fn former_path(&self, vacancy: &Vacancy) -> Option<&RelPath> {
+        // A directory that was renamed and still exists is the place itself. Files at its former path replace nothing
+        // in it.
         if !vacancy.is_whole {
             return None;
         }
@@ -150,6 +155,9 @@ impl Vacancies {
     /// That is the start of the first batch after the file was made, which may be before its deletion: some programs
     /// write the new files first. If the whole directory was deleted or renamed away earlier than that, all that came
     /// to its path since is new. Batches that began before `from_ms` do not count.
+    ///
+    /// The caller passes the start of a series of deletions that still goes on: files from before it may be the next to
+    /// go. A batch up to `file.index` may be the one that brought the file, whose companions are no replacements.
     pub(super) fn since(&self, file: FileId, vacancy: &Vacancy, from_ms: u64) -> Index {
         let batch =
             self.batches.iter().find(|batch| batch.index > file.index && batch.at_ms >= from_ms);
@@ -168,6 +176,9 @@ impl Vacancies {
     }
 
     /// Takes the files that were deleted while another file had their content: since a time, or from these directories.
+    ///
+    /// The first are from the time of an accident. The second are earlier, but from the directories that it has
+    /// emptied. A rejection of the hold restores both.
     pub(super) fn take_copies(
         &mut self,
         from_ms: u64,

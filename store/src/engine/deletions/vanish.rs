@@ -23,6 +23,10 @@ const NAMELESS_MAX: usize = 65_536;
 
 impl Engine {
     /// Takes in the watcher's report that a name is gone. The disk is asked again before that counts as a deletion.
+    ///
+    /// If the name is there after all, the watcher is asked for another look, with two exceptions. A *lingering* row
+    /// (see below) must go on as if its deleted file were there, or the copy of a database would lose that file. And if
+    /// the file is as its row says (`stands_as_seen`), another look would only delay a flush.
     pub(in crate::engine) fn gone_at(&mut self, parent: LocalId, name: &Name) -> Result<(), Fatal> {
         // The log may have deleted the directory, which stayed only for ignored files. This may have been the last one.
         self.try_kept(parent)?;
@@ -32,6 +36,8 @@ impl Engine {
             return Ok(());
         }
         // The sighting may be older than a file that was placed there since. A check that fails does not rule that out.
+        // Nor may it delete the file on all hosts, so the watcher looks again. A row without `seen` counts as deleted
+        // already, and has nothing to lose.
         match self.look(parent, name) {
             // The row is right as it is: it shows the file that is there, or a deleted one that is kept on purpose.
             Found::Present(_)
@@ -75,13 +81,15 @@ impl Engine {
         name: &Name,
     ) -> Result<bool, Fatal> {
         let Some((id, row)) = self.row_at(parent, name)? else { return Ok(false) };
-        // A copy of a database needs this file. `gone_at` has to see the deletion, to let the row linger.
+        // A copy of a database that is on its way to the log may name this file. `gone_at` has to see the deletion, to
+        // let the row linger; otherwise other hosts would get the database without the file.
         if self.is_needed(id) {
             return Ok(false);
         }
         let waits = row.seen.is_some_and(|Seen { stat, .. }| match stat.kind {
             Kind::Symlink => true,
-            // The successor of a small file can be slow too, if it is a large file that is being sent.
+            // The successor of a small file can be slow too, if it is a large file that is being sent. Without any such
+            // offer, a small file does not wait, so that an ordinary deletion is not delayed.
             Kind::File => stat.size > INLINE_BYTES_MAX || self.pending.has_offers(),
             Kind::Directory | Kind::Special => false,
         });
@@ -101,6 +109,7 @@ impl Engine {
     pub(in crate::engine) fn recheck_unnamed_rows(&mut self) -> Result<(), Fatal> {
         let nameless = self.tables()?.nameless(NAMELESS_MAX)?;
         for id in nameless {
+            // Marking a missing row again would put off its decision with each walk.
             if !self.pending.is_missing(id) {
                 self.mark_missing(id);
             }
@@ -110,7 +119,8 @@ impl Engine {
 
     /// Decides about the missing rows whose time is over.
     pub(in crate::engine) fn end_overdue_missing(&mut self) -> Result<(), Fatal> {
-        // After an outage, only the end of the first scan shows which files are really gone.
+        // After an outage, only the end of the first scan shows which files are really gone. The rows may be older than
+        // the disk, and a file that was renamed before the outage would be taken for deleted.
         if self.is_recovering() {
             return Ok(());
         }
@@ -128,6 +138,7 @@ impl Engine {
         match self.lost_on_the_way(row.parent)? {
             // No other file has taken its name, so only a look can tell whether it is there.
             None if is_at_its_name => return self.look_again(id),
+            // If that directory turns up elsewhere, this file has only moved with it, and must not have been deleted.
             Some(lost) if self.pending.is_missing(lost) => {
                 // The directory above is missing too and decides about this row.
                 self.mark_missing(id);
@@ -148,6 +159,7 @@ impl Engine {
     /// A row waits for its directory. If that is gone, no event will end the wait, so the row counts as missing.
     pub(in crate::engine) fn check_directory_of(&mut self, id: LocalId) -> Result<(), Fatal> {
         if let Some(row) = self.row(id)?
+            // Each draft asks again, and a new mark would put off the decision for ever.
             && !self.pending.is_missing(id)
             && self.abandoned_by(&row)?.is_some()
         {
@@ -167,11 +179,13 @@ impl Engine {
     fn lost_on_the_way(&self, directory: LocalId) -> Result<Option<LocalId>, Fatal> {
         let mut at = directory;
         for _ in 0..DEPTH_MAX {
+            // The folder and the quarantine are the two tops of the rows, and have no place to lose.
             if matches!(at, LocalId::ROOT | LocalId::QUARANTINE) {
                 return Ok(None);
             }
             let Some(row) = self.row(at)? else { break };
             let is_directory = row.seen.is_some_and(|seen| seen.stat.kind == Kind::Directory);
+            // It was deleted or replaced by a file, or its name now belongs to another row.
             if !is_directory || self.tables()?.at(row.parent, &row.name)? != Some(at) {
                 break;
             }
@@ -184,6 +198,7 @@ impl Engine {
     pub(in crate::engine) fn vanished(&mut self, id: LocalId) -> Result<(), Fatal> {
         let Some(row) = self.row(id)? else { return Ok(()) };
         if row.seen.is_some() {
+            // The scan after a power outage has not ended, so it is not known yet whether the file was only moved.
             if self.is_recovering() {
                 // It keeps its inode, by which the scan may find it elsewhere.
                 self.mark_missing(id);
@@ -244,8 +259,9 @@ impl Engine {
         // Entries come before their directories.
         for child in found.into_iter().rev() {
             let Some(row) = self.row(child)? else { continue };
-            // Each walk reports a deleted directory again. Rows that are held or await the check need not be written
-            // anew.
+            // Each walk reports a deleted directory again. Rows that are held or await the mass-deletion check
+            // (`is_withheld`) need not be written anew, which would take seconds for a large hold. A row that is `seen`
+            // is held for another change, such as an overwrite, so its deletion is news.
             if row.seen.is_none() && self.pending.is_withheld(child) {
                 continue;
             }
@@ -269,7 +285,8 @@ impl Engine {
                 continue;
             }
             self.owe_list(&stat);
-            // The set has overflowed, so the whole folder will be walked.
+            // The set has overflowed, so the whole folder will be walked. `owe_list` has just added to it, so only an
+            // overflow leaves it empty.
             if self.sightings.given_up.is_empty() {
                 return Ok(());
             }

@@ -39,6 +39,8 @@ impl Engine {
         // The survey is taken out first. If it cannot go on now, its findings would grow old, so it is dropped and made
         // anew.
         let ended = self.deletions.ended_series.take();
+        // `is_reported` is false while the watcher has more deletions to report, or walks the folder. The first part of
+        // `rm -r` could then pass, and files that were only moved would count as deleted.
         if !self.may_weigh()
             || !self.deletions.held.is_reported(self.clock.now_ms)
             || self.pending.weighing_count() == 0
@@ -95,6 +97,7 @@ impl Engine {
             // Files that have a copy were not counted. They are remembered, so that the rejection of a later hold
             // restores them too.
             for deletion in fresh {
+                // Losses are remembered by the breaker, and directories when they vanish.
                 if deletion.kind != DeletedKind::Directory && !lost.contains(&deletion.file) {
                     self.deletions.vacancies.copy_deleted(
                         deletion.path,
@@ -126,6 +129,9 @@ impl Engine {
     /// Whether deletions may be weighed, and holds reviewed. Neither happens while rows enter or leave a hold. Further
     /// deletions must not join a hold that is decided, a review must not end one that was rejected, and the rows that
     /// are on their way into a hold must not be weighed again.
+    ///
+    /// `Activity::Weigh` is halted while the folder is missing or not scanned, for example. Its files would all look
+    /// deleted, or may yet turn up elsewhere.
     pub(super) fn may_weigh(&self) -> bool {
         self.may(Activity::Weigh) && !self.is_carrying_out()
     }
@@ -136,10 +142,13 @@ impl Engine {
         let now_ms = self.clock.now_ms;
         let held = &self.deletions.held;
         let HoldRule::Above { files, .. } = held.rule else { return Ok(Some(SeriesEnd::Complete)) };
+        // The files that were lost lately are added, since they may have left the log already, and still count towards
+        // a hold.
         if self.folder_size().files + held.breaker.lost_count() <= files {
             // So few files are no mass deletion, whatever follows.
             return Ok(Some(SeriesEnd::Complete));
         }
+        // A smaller series is no mass deletion by itself, so it is not worth the longer waits below.
         let is_large = u64::try_from(waiting).unwrap_or(u64::MAX) > files;
         // A series that could be held also waits while new files arrive, since they may replace the deleted ones.
         let arrived_ms = if is_large { self.deletions.vacancies.arrived_ms() } else { None };
@@ -154,7 +163,8 @@ impl Engine {
         };
         let series = &self.deletions.held.series;
         // Only the index that git writes at its end shows that git deleted the files. But a flush wants its answer now,
-        // and a lock may have been left behind by a crash.
+        // and a lock may have been left behind by a crash. `is_git_at_work` looks for that lock, `index.lock`. Without
+        // the wait, a long checkout would be held.
         let may_wait = is_large && !series.is_flushed() && series.waited_ms(now_ms) < GIT_MS_MAX;
         if may_wait && self.is_git_at_work(&work_trees) {
             self.deletions.held.work_trees = Some(work_trees);
@@ -177,7 +187,7 @@ impl Engine {
         for id in &kept {
             self.pending.approve_deletion(*id);
             // The brake on overwrites would count their bytes. An approval in the row exempts them, also after a
-            // restart.
+            // restart. Without the brake nothing would hold them, and writing each row is saved.
             if let Some(row) = self.row(*id)?
                 && self.has_brake()
             {

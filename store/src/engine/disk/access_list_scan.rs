@@ -49,6 +49,8 @@ impl AccessListScan {
         Ok(match meta_of(index, DONE_ROW)?.as_deref() {
             None => Self::Due(ScanReason::FirstRead),
             Some([]) => Self::Due(ScanReason::LongLists),
+            // Below that level the log cannot hold the masks, so `DONE` is complete. Scanning at each start would find
+            // nothing.
             Some(DONE) if index.level() >= Level::RULES => Self::Due(ScanReason::Masks),
             Some(_) => Self::Done,
         })

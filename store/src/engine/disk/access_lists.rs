@@ -49,11 +49,13 @@ impl Engine {
         let Owners { accounts, stand_ins, .. } = &mut self.disk.owners;
         let mut lists = attached.xattrs.lists();
         let agreed = known.attributes().xattrs.lists();
-        // A power outage may have undone the correction that gave this very file its list. That is no removal.
+        // A power outage may have undone the correction that gave this very file its list. That is no removal, and
+        // sending it would remove the list on all hosts. Another inode is a user's new file, which never had that list.
         if lists.access.is_none() && known.stat.same_inode(stat) {
             lists.access = known.xattrs.lists().access.filter(|list| stand_ins.may_have_lost(list));
         }
-        // Entries are added only to a list that both the disk and the row have.
+        // Entries are added only to a list that both the disk and the row have. A user who removes a whole list
+        // (`setfacl -b`) means all its entries, and a row without a list has none to add.
         if lists == Lists::default() || agreed == Lists::default() {
             return attached;
         }
@@ -75,6 +77,8 @@ impl Engine {
             now.add(&agreed, |kind, who| {
                 let id = accounts.id_of(kind, who);
                 is_undecided |= id.is_err();
+                // The absence of an account that exists here is a user's removal. A placeholder is no account: if it
+                // were carried over, the list would never lose it.
                 !who.is_placeholder() && !matches!(id, Ok(Some(_)))
             });
             if is_undecided {
@@ -92,6 +96,7 @@ impl Engine {
         attached: ReplicatedAttributes,
         dir: &Dir,
     ) -> ReplicatedAttributes {
+        // Without lists, or with only the placeholder for long ones, there are no entries to rename.
         if !attached.xattrs.has_lists() || attached.xattrs.has_long_lists() {
             return attached;
         }
@@ -159,6 +164,7 @@ impl Engine {
         // Below `Level::LISTS`, lists are each host's own. Those from that time are not in the log until the first scan
         // has read them, so a version without lists must not remove them before.
         let is_unread = self.disk.lists_read.reason() == Some(ScanReason::FirstRead);
+        // A version that has lists is set even then, or this host would grant other rights than the log.
         if !self.has_lists() || (is_unread && !wanted.has_lists()) {
             return Ok(None);
         }
@@ -188,6 +194,8 @@ impl Engine {
             AccessListScan::Done => return Ok(()),
         };
         // The scan goes by the rows, which are complete only after the first walk.
+        // Below `Level::LISTS` it would read no list and still be stored as done, so existing lists would never be
+        // sent.
         if !self.has_lists() || !self.has_scanned() {
             return Ok(());
         }

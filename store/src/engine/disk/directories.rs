@@ -56,6 +56,7 @@ impl Engine {
         };
         // A user may have put another directory at this path, which the watcher has not reported yet. Files must not be
         // placed into that one.
+        // The top of the folder has no row to compare with.
         if id != LocalId::ROOT {
             let row = self.row(id).map_err(|_| absent())?.ok_or_else(absent)?;
             let expected = row.seen.ok_or_else(absent)?.stat;

@@ -60,6 +60,9 @@ impl DirectoryNote {
     /// user's. Any other newer time comes from a change that is ignored or not reported yet. It stays, because programs
     /// such as git and Python rely on it to notice new files.
     pub(super) fn replaces(&self, disk: Time, agreed: Time) -> bool {
+        // A time that stands for the log's is right already, and setting it again would use up a step. An older one
+        // would make `ls -t` sort otherwise than on the other hosts. A doubtful or explained one may be just the moment
+        // at which a file arrived here.
         !stands_for(disk, agreed) && (disk < agreed || self.is_doubtful || self.explains(disk))
     }
 
@@ -67,6 +70,9 @@ impl DirectoryNote {
     fn explains(&self, disk: Time) -> bool {
         let is_written =
             |(from, to): (Time, Option<Time>)| from <= disk && to.is_none_or(|to| disk <= to);
+        // It is from the daemon's own writes, or it is the log's former time, which the disk has not caught up from.
+        // Sent as an edit, the first would spread the time of an arrival, and the second would undo another host's
+        // change.
         self.written.is_some_and(is_written)
             || self.former.is_some_and(|former| stands_for(disk, former))
     }
@@ -187,6 +193,7 @@ impl DirectoryNotes {
 
     /// Notes that a user may have changed the time of a directory.
     pub(super) fn edit(&mut self, id: LocalId, edit: Edit, now_ms: u64) {
+        // The user may have changed the names, so the former time must not come back.
         self.notes.entry(id).and_modify(|note| note.unchanged = None);
         let known = self.edited.entry(id).or_insert(edit);
         *known = edit.max(*known);
@@ -209,6 +216,7 @@ impl DirectoryNotes {
         let is_explained = self.notes.get(&id).is_some_and(|note| note.explains(disk));
         // A touch may be the echo of the daemon's own write. A change of entries is surely a user's, so its time is
         // sent even if the daemon wrote at the same moment.
+        // A time that stands for the log's is never sent: each host would add its step and send it back.
         let sends = !stands_for(disk, agreed) && (edit == Edit::Entries || !is_explained);
         if sends {
             self.shows(id, disk, disk);

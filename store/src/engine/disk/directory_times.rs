@@ -48,6 +48,7 @@ impl Engine {
     pub(in crate::engine) fn directory_edited(&mut self, id: LocalId) {
         // The files that a node brings along when it joins are no change.
         let is_joining = self.lifecycle.adoption.is_some() && !self.has_scanned();
+        // Their directories have the time at which they were copied here, which would replace the log's on all hosts.
         if self.has_directory_time(id) && !is_joining {
             self.disk.times.edit(id, Edit::Entries, self.clock.now_ms);
         }
@@ -181,6 +182,8 @@ impl Engine {
         }
         if agreed == Time::default() {
             // It was created before directories had times. The node that created it knows best.
+            // If every node sent what its walk finds, the last one would win with the time at which the files arrived
+            // there. An event may be a user's `touch`, which counts on any node.
             if is_event || record.author == self.me {
                 times.edit(id, Edit::Touched, now_ms);
             }
@@ -194,6 +197,8 @@ impl Engine {
             // The last run left all directories with the log's time, so a change since its stop is a user's. A change
             // of entries sets both times alike, and the walk finds it by itself. If it does not, the entries are
             // ignored ones, whose time is not sent. So with ignore rules, only a time that was set counts.
+            // A newer time from before the stop was left on purpose, as that of an ignored file, and is not sent now
+            // either.
             if stat.ctime >= stop && (!has_rules || stat.mtime != stat.ctime) {
                 times.edit(id, Edit::Touched, now_ms);
             }
@@ -201,6 +206,8 @@ impl Engine {
             // After a kill, a newer time may be that of an arriving file, which must not spread. An older one is simply
             // behind. Both get the log's time. Which steps the killed run has shown is unknown, so some are skipped. A
             // folder that is being adopted had no such run.
+            // Only a newer time shows that a write was cut short. A later walk leaves newer times alone: they come from
+            // ignored files or from changes that are yet to be reported.
             if stat.mtime > agreed && self.lifecycle.adoption.is_none() {
                 times.shows(id, presumably_shown(agreed, stat.ctime), agreed);
             }
@@ -217,7 +224,9 @@ impl Engine {
     ) -> Result<(), Fatal> {
         for (file, former) in timed {
             if let Some(id) = self.row_of(*file)?
-                // A time that this node has sent is on its disk already.
+                // A time that this node has sent is on its disk already. `is_sent` alone would also skip another host's
+                // entry that comes while this node's time is in flight, and `is_own` alone a time that was not sent
+                // from this directory's note. The directory would then keep its former time.
                 && !(is_own && self.disk.times.is_sent(id))
             {
                 self.disk.times.changed_in_log(id, *former, self.clock.now_ms);
@@ -293,6 +302,7 @@ impl Engine {
 
     fn may_set_directory_times(&self) -> bool {
         // Before the end of the first walk, a user's changes of a directory may be unknown.
+        // The log's time would overwrite the user's before that is sent. A halt of placing stops this write too.
         self.has_scanned() && self.may(Activity::Place)
     }
 
@@ -311,7 +321,9 @@ impl Engine {
             if agreed != Time::default()
                 && !self.is_cut_row(id)?
                 && let Ok(dir) = self.dir(id)
+                // `replaces` spares a newer time that may be a user's, by which programs such as git notice new files.
                 && dir.stat_self().is_ok_and(|stat| note.replaces(stat.mtime, agreed))
+                // Without an unused step the time stays, or a program that caches the listing could miss new names.
                 && let Some(time) = self.disk.times.next_time(id, note, agreed)
                 && let Err(error) = dir.set_own_mtime(time)
             {
@@ -335,6 +347,8 @@ impl Engine {
     pub(in crate::engine) fn settle_directory_times(&mut self) -> Result<(), Fatal> {
         self.set_directory_times(u64::MAX, usize::MAX)?;
         // That holds only if the first walk has seen all directories, and none is left with the daemon's time.
+        // Otherwise the next run would send the time of an arrival as a user's. Below `Level::RULES` no time was set at
+        // all.
         if self.index.level() >= Level::RULES && self.has_scanned() && self.disk.times.len() == 0 {
             let secs = wall_time(&self.disk.folder).secs.saturating_sub(COARSE_SECS);
             self.set_meta(SETTLED_ROW, &secs.to_le_bytes())?;

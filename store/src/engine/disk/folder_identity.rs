@@ -94,6 +94,8 @@ fn judge(known: Option<RootIdentity>, mark: &RootMark, stat: &Stat) -> Result<()
         // A copy keeps the mark, but may lack files, and has none of the inodes that the rows name.
         (Some(known), RootMark::Ours) if !known.is(stat) => Err(FolderMismatch::Copied),
         // This may be an empty mount point. A folder that could never take the mark is recognised by its inode alone.
+        // `marked` catches another file system whose top has the same inode number and no birth time. `is` catches
+        // another directory where there never was a mark. In both, the missing files would be sent as deletions.
         (Some(known), RootMark::None) if known.marked || !known.is(stat) => {
             Err(FolderMismatch::Unmarked)
         }
@@ -123,6 +125,8 @@ impl FolderOwner {
         if text == self.mark() {
             RootMark::Ours
         } else if is_new && let Some(number) = member {
+            // An index that is not new has rows of this node's own folder. With them, the files that another member's
+            // folder lacks would be sent as deletions, so that one is refused as `Other`.
             RootMark::Former(number.parse().unwrap_or_default())
         } else {
             RootMark::Other(text)
@@ -161,6 +165,7 @@ pub(in crate::engine) fn check(
     let is_marked = found.as_ref() == Some(&ours);
     let mark = found.map_or(RootMark::None, |text| owner.classify(text, known.is_none()));
     let standing = match (judge(known, &mark, stat), options.folder) {
+        // A new index has no rows and no stamp that the folder could be older than.
         (Ok(()), _) if known.is_none() => Standing::First,
         (Ok(()), _) if stamp::has_gone_back(index, state)? => {
             log::warn!(
@@ -179,8 +184,12 @@ pub(in crate::engine) fn check(
     // An adoption decides about files that the rows do not describe. In a former folder of this node, old versions are
     // brought up to date; other existing files follow the operator's policy.
     match standing {
+        // Either sign shows that the log has filled this folder before: the state that was set aside, or the mark if
+        // the state is lost. Taken for a user's files, its old versions would count as edits.
         Standing::First if owner.former || former_member.is_some() => {
             // A node that is admitted anew by itself keeps its edits, whatever flag it first joined with.
+            // A `--discard-local` that is left from then would move its unsent edits out of the folder. With a new
+            // state directory, the flag is the operator's present choice.
             let rule = match options.existing_files {
                 ExistingFilesPolicy::Discard if !owner.former => ExistingFilesPolicy::Discard,
                 _ => ExistingFilesPolicy::Merge,
@@ -193,12 +202,14 @@ pub(in crate::engine) fn check(
         Standing::Anew => {
             // With the old rows, each file that this folder lacks would be deleted on all hosts.
             forget_placed(index)?;
+            // Without `known`, only the mark of another cluster leads here, so this log has placed none of these files.
             let claim = if known.is_some() { Claim::Former } else { Claim::ExistingFiles };
             adoption::note(index, claim, ExistingFilesPolicy::Merge, wall_time(folder))?;
         }
         // An adoption of an earlier run may still await the operator's choice, which this start may bring.
         Standing::Known | Standing::Gone => adoption::decide(index, options.existing_files)?,
     }
+    // `marked` must be false where the file system keeps no mark, or `judge` would refuse the folder at the next start.
     let marked = is_marked || is_marked_now(folder, &ours);
     // On an overlay file system, setting the mark copies the directory up and changes its inode.
     let stat = if is_marked { *stat } else { folder.root().stat_self()? };

@@ -43,9 +43,11 @@ impl Engine {
         // The time limit begins only when files could be placed, so that a long start does not use it up.
         if self.is_live() {
             let until_ms = until_ms.unwrap_or(self.clock.now_ms + ANSWER_MS);
+            // Nobody could answer, so waiting would only delay the files.
             if older.is_empty() {
                 return self.settle_folder_mode();
             }
+            // The older members may be down or too old to answer. Without a limit, this node would never place a file.
             if self.clock.now_ms >= until_ms {
                 log::warn!("event=folder_mode_unknown action=\"check who may read this folder\"");
                 return self.settle_folder_mode();

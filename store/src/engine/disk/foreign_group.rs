@@ -28,6 +28,8 @@ impl Engine {
         let rights = listed.unwrap_or(stat.mode >> 3 & RIGHTS);
         let others = stat.mode & RIGHTS;
         // Rights that the log has already are not taken back, or an upgrade would lock out a team.
+        // That holds only while group and mode are as they were, and the row has just these rights. After a `chgrp` or
+        // `chmod` they are a new grant, and a row whose rights were reduced must not get them back by a second look.
         let is_agreed = |known: &Seen| {
             (known.stat.gid, known.stat.mode) == (stat.gid, stat.mode)
                 && known.attributes().mode >> 3 & RIGHTS == rights
@@ -59,6 +61,7 @@ impl Engine {
     ) -> Result<u16, AccountUnknown> {
         let closed = with_group(mode, mode >> 3 & mode);
         // The group of root is that of the other daemon, and this daemon's group stands for it.
+        // If `closed` takes nothing away, the group does not matter, and the file need not wait for a look-up.
         if closed == mode || owner.group.id() == 0 {
             return Ok(mode);
         }

@@ -66,6 +66,7 @@ impl FormerTimes {
         // When the entry came into the directory. A rename sets the change time, so that is the best guess for a file.
         // A subdirectory has just been emptied, which has set its change time too.
         let came = if entry.kind == Kind::Directory { born(entry) } else { entry.ctime };
+        // After a pause the directory was not being emptied, and the time from back then would make it look too old.
         let known = self.all.remove(&id).filter(is_recent);
         let newest_entry = known.as_ref().map_or(came, |former| former.newest_entry.max(came));
         if let Some(time) = known.map(|former| former.time).or_else(present) {

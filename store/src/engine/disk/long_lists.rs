@@ -32,6 +32,7 @@ pub(in crate::engine) fn with_long_lists(
         (&seen.body, &record.body),
         (Some(Body::File { .. }), Body::File { .. }) | (Some(Body::Directory), Body::Directory)
     );
+    // Any list that is not too long is in the log, and keeping the disk's would undo other hosts' changes of it.
     if !is_same_kind || !seen.xattrs.has_long_lists() {
         return Ok(None);
     }
@@ -73,6 +74,7 @@ impl Engine {
         let mut paths = Vec::new();
         for id in self.disk.long_lists.clone() {
             match self.row(id)? {
+                // An ignored file is not replicated at all, so its list is no reason for an alarm.
                 Some(row) if has_long_lists(&row) && !self.is_ignored_row(id, &row)? => {
                     paths.push(self.shown_path(id)?);
                     if paths.len() == NAMED_MAX {

@@ -109,6 +109,7 @@ impl Owners {
     ) -> Owner {
         let Some(Seen { stat, owner: Some(former), .. }) = before else { return described };
         // Where the numbers of accounts cannot change, none stands in for another account.
+        // Other numbers are then always a user's `chown`, which the former words would hide.
         if described == *former || !self.accounts.may_change() {
             return described;
         }

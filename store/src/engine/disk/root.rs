@@ -28,6 +28,7 @@ impl Engine {
             // While the folder is gone, the daemon changes nothing in it.
             && self.disk.standing != Standing::Gone
             // If the read fails, the next checkpoint tries again.
+            // A mark that is right is not set again, which saves a sync at each checkpoint.
             && root.mark().is_ok_and(|found| found.as_deref() != Some(mark))
         {
             match root.set_mark(mark).and_then(|()| root.sync()) {
@@ -39,6 +40,7 @@ impl Engine {
 
     /// The same folder is back. The watcher walks it to find the changes of the meantime.
     pub(in crate::engine) fn find_root(&mut self) {
+        // Only defensive: the watcher reports a return only after a loss.
         if self.disk.standing == Standing::Gone {
             log::warn!("event=root_back action=\"the folder is rescanned\"");
             self.disk.standing = Standing::Known;

@@ -21,6 +21,7 @@ impl Engine {
         let free = self.room();
         // The disk also counts as full while it refuses the journal's notes, or the small contents that no longer fit
         // into memory. Each call retries those writes.
+        // Free space does not show a quota. Going on then would pile up notes and contents in memory without bound.
         let short = self.disk.space.is_too_little(free)
             || self.rows.write_notes().is_err()
             || !self.is_journal_written()
@@ -44,11 +45,14 @@ impl Engine {
         self.disk.space.update(free, short);
         // While the disk is full, changed pages of the index stay in memory.
         self.index.spare_disk(short);
+        // This holds while the last turn of a service here has changes to send or a lock to release.
         let is_writer = self.has_turn_to_finish();
         // The reserve has to be taken while there is space.
         if is_writer && !short {
             self.rows.keep_reserve();
         }
+        // Only the writer has reserved space, and only it would lose changes by stalling. Without `has_reserve` it
+        // stalls too.
         self.disk.space.is_on_reserve = short && is_writer && self.has_reserve();
         short
     }
@@ -69,6 +73,9 @@ impl Engine {
     /// Whether the writer of a service can go on without new blocks. It needs a completed start, room in the journal,
     /// and that neither the index's pages nor arriving contents have reached their bounds in memory.
     fn has_reserve(&mut self) -> bool {
+        // During the replay it could send nothing anyway. No proposal leaves before its note is in the journal. At
+        // their bound, the index's pages would go to the full disk, and a failed write ends the node. Contents that
+        // arrive are not placed now, so they would fill the memory.
         self.is_live()
             && self.rows.write_notes().is_ok()
             && !self.index.needs_disk()

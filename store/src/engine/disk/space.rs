@@ -58,6 +58,7 @@ impl Space {
     /// Whether the engine has to pause with this much free space, or to stay paused.
     pub(super) fn is_too_little(&self, free: Room) -> bool {
         let needed = if self.short { ENOUGH } else { LOW };
+        // Without inodes no file can be made in staging, however many bytes are free.
         free.bytes < needed.bytes || free.files < needed.files
     }
 

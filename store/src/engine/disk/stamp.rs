@@ -54,8 +54,11 @@ impl StampNote {
         let has_former_name = self.stamp.file.btime != Time::default()
             && found.iter().any(|stamp| stamp.file.same_inode(&self.stamp.file));
         // No tool can set a change time back. This also covers a snapshot from before the file was made.
+        // The change time of another directory, as after a move of the state, says nothing about this one.
         let is_directory_older =
             directory.same_inode(&self.directory) && directory.ctime < self.directory.ctime;
+        // With neither sign, a tool has removed or replaced the stamp. Taking that for a snapshot would undo the backup
+        // that the admin has restored on purpose.
         has_former_name || is_directory_older
     }
 }
@@ -100,6 +103,7 @@ fn advance(dir: &Dir, at_least: u64) -> Result<StampNote, FolderError> {
 pub(in crate::engine) fn has_gone_back(index: &IndexDb, state: &StateDir) -> Result<bool, Fatal> {
     let Some(note) = StampNote::load(index)? else { return Ok(false) };
     let dir = state.work_dir()?;
+    // Adopting it would leave that member waiting for newer contents that no host has.
     Ok(index.members().members.len() != 1
         && note.is_later_than(&dir.stat_self()?, &stamps_in(&dir)?))
 }

@@ -91,6 +91,8 @@ impl StateDir {
         work: Option<(&Folder, &Path)>,
     ) -> Result<Self, FolderError> {
         self.near = match work {
+            // A place from which no rename reaches the folder is useless even if the operator chose it: nothing could
+            // be placed.
             Some((work, path)) if reaches(&made(work.root(), "staging")?, folder.root())? => {
                 Some((work.root().reopen()?, path.to_owned()))
             }
@@ -109,6 +111,8 @@ impl StateDir {
         for name in NEAR {
             let target = self.child(name)?;
             for former in places.iter().filter_map(|place| existing((*place)?, name)) {
+                // The present place is among them. Bringing it to itself would find each name there already, and then
+                // delete the only copy as the original.
                 if !former.stat_self()?.same_inode(&target.stat_self()?) && bring(&former, &target)?
                 {
                     // A history that was only moved is not lost.
@@ -243,6 +247,7 @@ fn reaches(staging: &Dir, folder: &Dir) -> Result<bool, FolderError> {
     });
     staging.unlink(&here)?;
     match exchanged {
+        // Only this error says that the two are on different mounts, so only for it would another place help.
         Err(error) if error.errno() == Errno::XDEV => Ok(false),
         // Other errors are reported when the directory is used.
         _ => Ok(true),

@@ -37,6 +37,9 @@ pub(in crate::engine) fn verify_rename(to: &Dir, now: &Name, from: &Dir, row: &P
         Found::Absent | Found::Unknown(_) => return Moved::Expected,
     };
     let are_files = [stat.kind, seen.stat.kind].iter().all(|kind| *kind != Kind::Directory);
+    // Programs save by renaming a new file over the old one, so another file at this name is the same file's next
+    // version, which the next look finds. With a directory on either side, the row would stand for an unrelated entry,
+    // and a user's directory would be moved with all that is in it.
     if are_files || seen.stat.same_inode(&stat) {
         return Moved::Expected;
     }

@@ -37,8 +37,9 @@ impl Engine {
                 u64::MAX
             }
         };
+        // The row may be in the outbox from an earlier change, and must not leave with the placeholder.
         self.pending.unqueue(id);
-        // The watcher does not look into the quarantine.
+        // The watcher does not look into the quarantine, so a row there would wait for ever.
         if row.parent != LocalId::QUARANTINE {
             self.await_look(id, row, at_ms)?;
         }

@@ -46,6 +46,8 @@ impl Engine {
         let unplaced = self.inbound.unplaced.all().take_while(|(since, _)| *since <= through);
         for (number, (_, file)) in unplaced.enumerate() {
             let row = self.row_of(file)?;
+            // The check is repeated at each tick, so it is bounded. A file beyond the bound may have the forgotten
+            // version, and counts as if it had.
             if number >= UNPLACED_MAX || row.map_or(Ok(false), |id| self.is_of_forgotten(id))? {
                 return Ok(Some(
                     "its folder still has a forgotten version; `pickbox status` there says why",
@@ -73,6 +75,9 @@ impl Engine {
     }
 
     /// Whether the file of a row has a forgotten content, or is an edit of one that is not read yet.
+    ///
+    /// An unread file counts with the content of its base, since it may turn out to be unchanged. A file that is gone
+    /// has no bytes.
     fn is_of_forgotten(&self, id: LocalId) -> Result<bool, Fatal> {
         let Some(row) = self.row(id)? else { return Ok(false) };
         let base = row.base.as_ref().map(|base| &base.view.body);
@@ -88,6 +93,8 @@ impl Engine {
     fn clear_staging(&mut self) -> Result<bool, Fatal> {
         let mut is_left = false;
         let mut has_remnants = false;
+        // A fetch that went on would bring the content back after the history was cleared. `release_unwanted` has it
+        // ended unless something still waits for it.
         for content in self.contents.transfers.fetching.clone() {
             if self.index.is_forgotten(content)? {
                 is_left = true;
@@ -116,6 +123,7 @@ impl Engine {
         if has_remnants {
             self.out.push_back(Outgoing::Content(ContentCommand::DropRemnants));
         }
+        // The worker removes its files later, so the purge is not final until a check finds none.
         Ok(is_left || has_remnants)
     }
 
@@ -154,6 +162,8 @@ impl Engine {
                 if stat.kind == Kind::Directory {
                     directories.insert(path.join(&name));
                 } else if stat.kind == Kind::File
+                    // A symlink or a pipe has no content to hash. The size only saves reading the other files, and the
+                    // hash decides: a file with other bytes must stay.
                     && sizes.contains(&stat.size)
                     && ids_of(&dir, &name)?.find(|id| self.index.is_forgotten(id))?.is_some()
                 {

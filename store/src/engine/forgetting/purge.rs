@@ -49,6 +49,7 @@ impl Engine {
     pub(in crate::engine) fn forgetting_tick(&mut self) -> Result<(), Fatal> {
         let through = self.index.last_forget();
         // Until the log is applied, the index may not know all versions, and those would be removed as unknown.
+        // `is_live` says that the start has replayed it.
         if through <= self.forgetting.done || !self.is_live() {
             return Ok(());
         }
@@ -77,6 +78,9 @@ impl Engine {
                 other => other?,
             }
         }
+        // The client is told that the bytes are gone once `done` moves. That would be false while a place is not
+        // visited (`step`), a content may have come in behind the steps (`is_final`), or the log still has small
+        // contents in its entries (`log`).
         if purge.step != PurgeStep::End || !purge.is_final || !purge.log.is_done {
             self.forgetting.purge = Some(purge);
             return Ok(());
@@ -90,6 +94,8 @@ impl Engine {
     }
 
     /// Whether the log may still have forgotten contents. Meanwhile it is not kept for members that are behind.
+    ///
+    /// Otherwise one member that is offline would keep the secret on all other disks.
     pub(in crate::engine) fn is_erasing_log(&self) -> bool {
         self.forgetting.purge.as_ref().is_some_and(|purge| !purge.log.is_done)
     }
@@ -100,11 +106,13 @@ impl Engine {
         let log = &mut purge.log;
         match log.answer.as_ref().map(crossbeam_channel::Receiver::try_recv) {
             _ if log.is_done => return,
+            // The last request is not answered yet. Further ones would only pile up in the log's queue.
             Some(Err(TryRecvError::Empty)) => return,
             Some(Ok(true)) => {
                 log.is_done = true;
                 return;
             }
+            // The log still has the entries. A checkpoint syncs the disk, so one is not made at each tick.
             Some(Ok(false)) if self.clock.now_ms >= log.next_checkpoint_ms => {
                 log.next_checkpoint_ms = self.clock.now_ms + CHECKPOINT_EVERY_MS;
                 // The log is also kept for a while for peers that have fetched the state, which would delay the
@@ -139,7 +147,8 @@ impl Engine {
                     Some(row) => {
                         purge.sizes.insert(row.size);
                         // A file may have got the same content again since it was forgotten. Then it is a new version,
-                        // and stays.
+                        // and stays (`is_forgotten` is false). `has_version` saves the removal, and its share of the
+                        // tick, for what this history does not have.
                         let is_due = self.disk.history.has_version(row.content)
                             && self.index.is_forgotten(row.content)?;
                         work += 1 + if is_due { self.remove_version(row.content)? } else { 0 };
@@ -187,7 +196,8 @@ impl Engine {
         contents.extend(self.disk.history.group(group)?.into_iter().flatten());
         for content in contents {
             // It stays if the list of old versions, a current file or a snapshot has it. The forgotten ones among those
-            // were removed in the step before.
+            // were removed in the step before. Without any of the three tests, forgetting one path would remove the old
+            // versions of others, the spare copies of current files, or what a snapshot needs.
             let is_known =
                 !self.index.newest_history(&HistoryFilter::Content(content), 1)?.is_empty()
                     || !self.index.holders_of_content(content, 1)?.is_empty()

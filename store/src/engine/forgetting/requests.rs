@@ -84,6 +84,8 @@ impl Engine {
     /// How far this node is with removing forgotten versions, and what it waits for.
     pub(in crate::engine) fn forget_progress(&self) -> ForgetProgress {
         let waits = match &self.forgetting.purge {
+            // The order matters: a node that is done waits for nothing, even with a full disk. A full disk stops all
+            // steps, so what they last waited for may be outdated.
             _ if self.forgetting.done >= self.index.last_forget() => None,
             _ if self.waits_for_space() => Some("its disk is full"),
             // The removal begins only when the log is applied.

@@ -44,6 +44,8 @@ struct LostList {
 
 impl LostLists {
     /// Reads the next rows of the history that record a lost conflict. Returns whether it has reached the end.
+    ///
+    /// Until it has, a lost list may be unknown, and the caller must not conclude that a table can go.
     pub(super) fn catch_up(&mut self, index: &IndexDb) -> Result<bool, IndexError> {
         let rows = index.history(&HistoryFilter::Lost, self.read, ROWS_MAX)?;
         for row in &rows {
@@ -61,6 +63,8 @@ impl LostLists {
     }
 
     fn insert(&mut self, row: &HistoryRow) {
+        // The limit bounds the memory. A known list needs no new place, and must not push out another repository, whose
+        // lost refs would no longer be reported or kept.
         if self.lists.len() >= REMEMBERED_MAX && !self.lists.contains_key(&row.file) {
             self.lists.pop_first();
         }
@@ -85,6 +89,9 @@ impl LostLists {
     }
 
     /// Whether a version of a list by this node lost in this entry or a later one.
+    ///
+    /// `since` is the entry that made a table. Only then can git here have merged that table away for a list that lost.
+    /// An earlier loss, or that of another host, does not put its deletion in doubt.
     pub(super) fn has_lost(&self, list: FileId, node: NodeId, since: Index) -> bool {
         self.lists
             .get(&list)
@@ -96,7 +103,9 @@ impl LostLists {
     /// If a table has updates that a lost version of a list brought, the last update index that this version has in
     /// common with the winner. The later updates in the table are the lost ones.
     pub(super) fn common_update(&self, list: FileId, table: &Record) -> Option<u64> {
-        // git writes a table before the list that names it, and both times are from the clock of the same host.
+        // git writes a table before the list that names it, and both times are from the clock of the same host. So a
+        // list of another host, or an older one, did not bring this table. Taking it for one would report updates as
+        // lost that never were, and undo each deletion of the table.
         let may_name_it =
             |lost: &&LostList| lost.author == table.author && lost.mtime >= table.attributes.mtime;
         let common = self.lists.get(&list)?.iter().find(may_name_it)?.common;

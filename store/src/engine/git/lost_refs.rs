@@ -63,7 +63,9 @@ impl Engine {
         let mut dropped = Vec::new();
         let mut tables = Vec::new();
         for (name, id) in self.index.children(record.parent, None, TABLES_MAX)? {
-            // A table counts if the present list does not name it, and a lost list brought it.
+            // A table counts if the present list does not name it, and a lost list brought it. The updates of a listed
+            // table are in force, and the advice to remove it would destroy refs. An unlisted one that no lost list
+            // brought is new or was merged, and has lost nothing.
             if reftable::is_table(&name)
                 && !listed.contains(&name)
                 && let Some(table) = self.index.record(id)?
@@ -86,6 +88,7 @@ impl Engine {
         };
         let steps = reftable::recoveries(stack.concat(), dropped);
         let repository = directory.split().map(|(above, _)| above).unwrap_or_default();
+        // No step is left if the present refs already have the lost updates. The alarm then ends by itself.
         Ok((!steps.is_empty()).then(|| advice(&repository, &steps, &tables)))
     }
 }

@@ -38,7 +38,8 @@ impl Engine {
         base: &Base,
     ) -> Result<TableDeletion, Fatal> {
         let name = &base.view.place.name;
-        // Below this level, the log does not record what a lost list had in common with the winner.
+        // Below this level, the log does not record what a lost list had in common with the winner, so the lost updates
+        // cannot be told from the others.
         if !reftable::is_table(name) || self.index.level() < Level::RULES {
             return Ok(TableDeletion::Send);
         }
@@ -57,15 +58,19 @@ impl Engine {
             // The whole repository is being deleted.
             return Ok(TableDeletion::Send);
         };
-        // Such a list does not reach the log, so the deletion would wait for ever.
+        // Such a list does not reach the log, so the deletion would wait for ever. The log has refused it, or an ignore
+        // rule matches it.
         if self.pending.is_refused(local) || self.is_ignored_row(local, &row)? {
             return Ok(TableDeletion::Send);
         }
-        // The local list has yet to win or lose, or the winner has yet to be placed.
+        // The local list has yet to win or lose: it is in the outbox or in flight (`is_ahead`). Or the disk has another
+        // list than the log, because it is not read or queued yet, or the winner has yet to be placed. If the deletion
+        // went now, a winning list could name a table that no host has, and git could read no refs.
         if self.pending.is_ahead(local) || seen.body.as_ref() != Some(&agreed.body) {
             return Ok(TableDeletion::Wait(local));
         }
         // git has written a list that the watcher has not reported yet. The deletion may belong to that one.
+        // `is_replaced` compares the disk with the row, which still shows the list before.
         if self.is_replaced(local)? {
             self.ask_while_waiting(row.parent, &row.name)?;
             return Ok(TableDeletion::Wait(local));
@@ -74,7 +79,8 @@ impl Engine {
         if !self.lost_lists.catch_up(&self.index)? {
             return Ok(TableDeletion::Wait(local));
         }
-        // The table is the only record of lost updates.
+        // The table is the only record of lost updates. `common_update` finds that a lost list brought it, with updates
+        // that the winner lacks.
         if self.lost_lists.common_update(list, &table).is_some() {
             return Ok(TableDeletion::Undo);
         }
@@ -88,12 +94,14 @@ impl Engine {
         Ok(match bytes.map(|bytes| reftable::tables(&bytes).any(|table| table == *name)) {
             Some(false) => TableDeletion::Send,
             Some(true) => TableDeletion::Undo,
+            // The winner cannot be read now, so it may name the table.
             None => TableDeletion::Wait(local),
         })
     }
 
     /// The list in a directory; `None` if it cannot be read, or git has changed it so that it no longer has this body.
     fn read_list(&self, directory: LocalId, body: &Body) -> Result<Option<Vec<u8>>, Fatal> {
+        // A list that is no regular file names no tables. With `None`, the deletion would wait for ever.
         let Body::File { content, .. } = body else { return Ok(Some(Vec::new())) };
         let path = self.path_of_row(directory)?;
         let bytes = path.and_then(|path| self.read_of_git(&path, &named(reftable::LIST)));

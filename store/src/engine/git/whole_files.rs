@@ -52,6 +52,8 @@ impl Engine {
         new: &Incoming,
     ) -> Result<Result<Option<Note>, Blocker>, Fatal> {
         let found = path.names().next_back().as_ref().and_then(WholeFile::of);
+        // The engine's one thread reads and parses the file, so its size is limited. A version without a note counts as
+        // a real change in a conflict.
         let (Some(which), Body::File { size: ..=READ_BYTES_MAX, content }) = (found, &new.body)
         else {
             return Ok(Ok(None));
@@ -63,12 +65,15 @@ impl Engine {
         let Some((directory, name)) = path.split() else { return Ok(Ok(None)) };
         // `index` is a common name. Only beside a `HEAD` is it git's.
         let head = directory.join(&named("HEAD"));
+        // Another file must not lose a conflict as a mere refresh. A look that fails does not rule git out.
         if which == WholeFile::Index && self.disk.folder.look(&head) == Found::Absent {
             return Ok(Ok(None));
         }
         let bytes = match new.inline.clone() {
             Some(bytes) => bytes,
             None => match self.read_of_git(&directory, &name) {
+                // The hash shows that these are the bytes that are being sent. The note must not describe a later
+                // version.
                 Some(bytes) if content.names(&bytes) => bytes,
                 // git has replaced it since. Without a note, a mere refresh would count as a change.
                 Some(_) if self.is_replaced(id)? => {
@@ -101,6 +106,9 @@ impl Engine {
 
     /// Waits while git is rewriting a file that is about to be replaced, or has just done so. git would rename its
     /// version over the one that arrives, and nobody would know that it is based on the one before.
+    ///
+    /// A look that fails (`may_be`) makes it wait too. The age of the lock is taken in both directions, or a stale lock
+    /// with a time in the future would block placing until then.
     pub(in crate::engine) fn await_git(
         &mut self,
         dir: &Dir,

@@ -98,7 +98,8 @@ impl Engine {
                     // other's edits do not wait behind it.
                     self.outbound.pace.share(self.clock.now_ms);
                 }
-                // The proposal of this run has arrived, so the log can stop sending it.
+                // The proposal of this run has arrived, so the log can stop sending it. Serials are counted for each
+                // node and run, so another node's entry or a replayed one says nothing about it.
                 if origin == self.me && serial == self.outbound.last_serial && self.is_live() {
                     self.out.push_back(Outgoing::Log(Command::Settled(serial)));
                 }
@@ -191,6 +192,8 @@ impl Engine {
     /// sent for ever.
     fn drop_ineffective_proposal(&mut self, origin: NodeId, serial: Serial) -> Result<(), Fatal> {
         let has_serial = |in_flight: &mut InFlight| in_flight.proposal.serial == serial;
+        // Another node's proposal may have the same serial as the one in flight here. The test of `is_live` is only
+        // defensive: nothing is in flight during the replay.
         if origin != self.me || !self.is_live() {
             return Ok(());
         }
@@ -249,7 +252,8 @@ impl Engine {
     }
 
     /// Whether a proposal is the one that the journal notes as in flight at the end of the former run. The checksum
-    /// tells apart two forms with one serial.
+    /// tells apart two forms with one serial. Outcomes are matched to rows by position, so those of any other proposal
+    /// would give the rows wrong bases.
     fn takes_former(&mut self, proposal: &Proposal) -> bool {
         let is_noted = |note: &mut ProposalNote| {
             note.incarnation == proposal.incarnation
@@ -268,6 +272,8 @@ impl Engine {
         if node == self.me {
             self.note_end_of_outage(incarnation)?;
         }
+        // The replay also passes the openings of this node's former runs. Going live at one of them would compare the
+        // disk with an old state of the log.
         if node == self.me && incarnation == self.incarnation { self.open_run() } else { Ok(()) }
     }
 
@@ -296,7 +302,8 @@ impl Engine {
         let inline = change.inline_contents();
         for touch in touched {
             let is_cut = matches!(change.ops.get(touch.op), Some(Op::Cut(_)));
-            // The writer updates the rows of its own cut in steps, since a cut may have very many files.
+            // The writer updates the rows of its own cut in steps, since a cut may have very many files. `has_landed`
+            // says that this entry is such a cut. Its files came from this disk, so none has to be placed.
             if is_cut && self.cuts.has_landed(self.index.position().index) {
                 continue;
             }
@@ -325,7 +332,8 @@ impl Engine {
                 Some(local) => {
                     // What a symlink on this disk leads to must not be deleted before the link has changed. So the
                     // order of placing learns whether this file was up to date, and below whether it is a link that
-                    // waits now.
+                    // waits now. A link that is in the queue, or was tried and is stuck, is not up to date: the disk
+                    // still shows an older target, which has to stay protected.
                     if !self.inbound.unplaced.has_turn(touch.id)
                         && self.inbound.stuck.get(touch.id).is_none()
                     {

@@ -57,7 +57,8 @@ impl Engine {
             properties.lists.get_or_insert_default();
         }
         if wanted.owner.is_none() && seen.owner.is_some() {
-            // A restore took the owner out of the log, so the file belongs to the daemon's user again.
+            // A restore took the owner out of the log, so the file belongs to the daemon's user again. If the row has
+            // no owner either, the log never set one, and the file keeps the one that it has on this host.
             properties.owner =
                 Some(self.disk.staging.stat_self().map_err(WaitReason::Blocked)?.ids());
         }
@@ -107,6 +108,8 @@ impl Engine {
         properties: &Properties,
     ) -> Result<Seen, FolderError> {
         let first = self.apply_attributes(dir, name, seen.clone(), wanted, properties)?;
+        // `is_whole` says that the disk shows the wanted mode, time and extended attributes. It leaves the owner out,
+        // so that is compared here.
         if first.is_whole() && properties.owner.is_none_or(|ids| ids == first.stat.ids()) {
             return Ok(first);
         }
@@ -114,6 +117,8 @@ impl Engine {
         let again = Seen { stat: first.stat, ..seen };
         let second = self.apply_attributes(dir, name, again, wanted, properties)?;
         let mtime = second.stat.mtime;
+        // A time that neither attempt explains is from a write. A directory is exempt, here and below: its time moves
+        // with its entries, so a busy one would never get its attributes.
         if second.stat.kind != Kind::Directory && ![first.stat.mtime, wanted.mtime].contains(&mtime)
         {
             // In the row, the time of a user's write would stand for the log's time, and would never be sent.
@@ -149,7 +154,8 @@ impl Engine {
             // In the row, these numbers would stand for the log's owner, and the change would never be sent.
             return Err(FolderError::Unstable(dir.path().join(name)));
         }
-        // A user has written to it. The row must not pair the new size with the old content.
+        // A user has written to it. The row must not pair the new size with the old content. The size of a directory
+        // changes with its entries, and is no edit.
         if stat.kind == Kind::File && stat.size != seen.stat.size {
             return Err(FolderError::Unstable(dir.path().join(name)));
         }

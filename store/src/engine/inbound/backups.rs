@@ -77,7 +77,9 @@ impl Engine {
         if self.index.level() < Level::RULES {
             return Ok(None);
         }
-        // The watcher may not have reported the new file yet.
+        // The watcher may not have reported the new file yet. A failed look counts as a file, or an edit could be
+        // hidden. A directory at the name is no new version of the file. After any other rename there is no note, and
+        // an edit rightly follows the file without a conflict.
         let is_replaced = self.row_of(*parent)?.is_some_and(|parent| {
             self.look(parent, name).may_be(|stat| stat.kind != Kind::Directory)
         });
@@ -154,7 +156,9 @@ impl Engine {
         );
         // The look comes last: a program may write and close in between, and would escape both tests.
         is_open
+            // An edit that the watcher has reported, and that the log does not have yet.
             || seen.body.as_ref() != Some(&base.view.body)
+            // An edit that it has not reported. A failed look counts as one, or the edit could stay hidden.
             || dir.look(name).may_be(|now| !now.same_content_hint(&seen.stat))
     }
 
@@ -185,6 +189,7 @@ impl Engine {
             return Ok(());
         }
         let Some(base) = &row.base else { return Ok(()) };
+        // A version with the bytes that the user saw hides nothing, and a copy of it would be a false conflict.
         let Some(record) =
             self.index.record(base.id)?.filter(|record| record.body != base.view.body)
         else {
@@ -218,6 +223,8 @@ impl Engine {
             return Ok(());
         }
         for touch in touched {
+            // An operation also touches other files than its own, such as a conflict copy, hence the test of `id`. An
+            // edit with another outcome than `Done` has not put new bytes into the file, so nothing is hidden there.
             match (change.ops.get(touch.op), outcomes.get(touch.op)) {
                 (Some(Op::Move { id, .. }), _) if *id == touch.id => {
                     self.own_rename_applied(touch)?;
@@ -274,15 +281,18 @@ impl Engine {
             // edit.
             path = self.path_before(touch.id, self.inbound.carried.followed_since(stat.ctime))?;
         }
+        // The log's move of a file to the name of a conflict copy does not count: that conflict is listed already.
         let is_behind = |_: &Placed, base: &Base| {
             let record = self.index.record(base.id)?.filter(|record| record.conflict_of.is_none());
             Ok(record.is_some_and(|record| place_in_log(&record) != base.view.place))
         };
         // The log has the file at another path than was proposed, because of a rename that is not placed here yet. The
-        // paths of a row in quarantine say nothing about where a user edited it.
+        // paths of a row in quarantine say nothing about where a user edited it. A path that was found above is from an
+        // earlier rename, and so is the one that the user knew.
         if path.is_none()
             && touch.path.as_ref() != Some(at)
             && self.path_of_row(local)?.is_some()
+            // Without this test, a rename by a user of this host, who knew of the edit, would make a conflict too.
             && self.any_above(local, is_behind)?
         {
             path = Some(at.clone());
@@ -373,7 +383,8 @@ impl Engine {
         Ok(ops)
     }
 
-    /// Whether another file has the former path of a file, or the file's name shows that it is a backup.
+    /// Whether another file has the former path of a file, or the file's name shows that it is a backup. A directory at
+    /// the path does not count, since it is no new version of the file. Nor does the file itself.
     fn has_successor(&self, id: FileId, record: &Record, path: &RelPath) -> Result<bool, Fatal> {
         Ok(match self.index.resolve(path)? {
             Some(there) => there != id && self.directory_in_log(path)?.is_none(),
@@ -381,7 +392,8 @@ impl Engine {
         })
     }
 
-    /// Whether a file has this path both in the log and on this disk.
+    /// Whether a file has this path both in the log and on this disk. The log alone is not enough: a user's rename may
+    /// not be sent yet, and the edit would be forgotten just before that hides it.
     fn is_at(&self, id: FileId, path: &RelPath) -> Result<bool, Fatal> {
         Ok(self.index.resolve(path)? == Some(id) && self.path_of_file(id)?.as_ref() == Some(path))
     }

@@ -39,6 +39,8 @@ impl Engine {
         if self.fill_empty_file(parent, &dir, id, record)? {
             return Ok(());
         }
+        // `free_name` below moves or removes only a file with a base. `lacks_bytes` says that the new content has yet
+        // to be fetched.
         if self.row_at(parent, &record.name)?.is_some_and(|(_, row)| row.base.is_some())
             && self.lacks_bytes(id)?
         {
@@ -95,6 +97,7 @@ impl Engine {
             return Err(WaitReason::Retry.into());
         };
         let dir = self.dir_step(parent)?;
+        // The directory's own row may still have the name. Freeing it from that one would wait for the hold.
         if self.row_at(parent, &record.name)?.is_some_and(|(other, _)| other != local) {
             self.free_name(parent, &record.name, None)?;
         }
@@ -114,6 +117,8 @@ impl Engine {
     ) -> Placing<()> {
         // The rename changed its ctime. If another inode is there by now, the watcher will report it.
         if let (Some(seen), Found::Present(stat)) = (&mut row.seen, dir.look(&row.name))
+            // If a user has written to it already, the row keeps the staged metadata. With the new one, the edit would
+            // pass for the placed version and never be sent.
             && stat.same_content_hint(&made)
         {
             // Attributes that the file system could not store are noted as such, so that they are not sent as an edit.
@@ -179,6 +184,7 @@ impl Engine {
             name: row.name.clone(),
             ..self.new_row(row.parent, id, record, &staged)
         };
+        // An exchange would take the directory out of the folder with any entries that a user has just made in it.
         if old_seen.stat.kind == Kind::Directory {
             self.note_intent(local, &new).inspect_err(|_| self.unstage(&staged))?;
             return self.put_for_directory(local, new, &dir, &staged, id, record);
@@ -190,7 +196,9 @@ impl Engine {
                 let target = WriteTarget { id, record: record.clone(), staged, row };
                 return self.write_in_place(*locked, target);
             }
+            // This database can be exchanged. It is held meanwhile, so that a program that opens it is noticed.
             Some(Cleared::Alone(held)) => Some(held),
+            // `None` is an ordinary file. `Checkpointed` cannot occur here: `clear_for_version` turns it into a wait.
             Some(Cleared::Checkpointed(_)) | None => None,
         };
         self.note_intent(local, &new).inspect_err(|_| self.unstage(&staged))?;
@@ -207,6 +215,8 @@ impl Engine {
         let out = self.disk.staging.look(&staged.name);
         let place = new.base.as_ref().map(|base| base.view.place.clone());
         let displaced = staged.name.clone();
+        // A failed look counts as an edit too. Taken for the old version, an edit would end in the history and never be
+        // sent.
         let expected = out.is_surely(|out| old_seen.stat.same_content_hint(out));
         let made = self.exposed_now(&staged, id, record);
         self.placed_at(local, new, &dir, made)?;

@@ -103,7 +103,8 @@ impl Engine {
     pub(super) fn home_on_disk(&self, id: LocalId, row: &Placed) -> Result<Home<LocalId>, Fatal> {
         self.home(row, LocalId::ROOT, |file| {
             let Some(local) = self.row_of(file)? else { return Ok(None) };
-            // A directory cannot return into one that is below itself.
+            // A directory cannot return into one that is below itself. Nor can anything return into a row whose
+            // directory is gone from this disk or has become a file: it counts as missing, and is made again.
             let is_usable = self.is_directory(local)? && !self.rows().is_within(local, id)?;
             Ok(is_usable.then_some(local))
         })
@@ -180,8 +181,10 @@ impl Engine {
         let last = self.last_place(&Trace::File(file))?;
         let mut places: Vec<_> = last.into_iter().map(|last| (last.parent, last.name)).collect();
         if let Some(base) = &row.base
+            // The base of an evicted file, which only waits for its name, has its place in quarantine.
             && row.is_displaced()
             && let Some(parent) = base.view.place.parent
+            // Otherwise a deleted directory would be made again, for an edit that belongs beside the moved file.
             && (self.is_logged_directory(parent)? || self.index.record(file)?.is_none())
         {
             places.insert(0, (Trace::File(parent), base.view.place.name.clone()));

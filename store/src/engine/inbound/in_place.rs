@@ -43,10 +43,12 @@ impl Engine {
         record: &Record,
     ) -> Placing<bool> {
         let Some(content) = content_of(Some(record)) else { return Ok(false) };
+        // By its size or header the version is no database, so no connection could use it.
         if !self.may_bring_database(id, record) {
             return Ok(false);
         }
         let found = DatabaseStamp::of(dir, &record.name).present();
+        // A file with any bytes is a user's own, which the write would destroy without a conflict copy.
         let Some(stamp) = found.filter(|stamp| is_empty(&stamp.database)) else { return Ok(false) };
         // An empty file with a row is a change of this disk, and is compared like any other.
         if self.row_at(parent, &record.name)?.is_some() {
@@ -74,7 +76,8 @@ impl Engine {
         let Some(Ok(Some(Cleared::Locked(locked)))) = cleared else {
             self.unstage(&staged);
             // Only what passes by itself is waited for. In any other case, as without a connection, ordinary placing
-            // goes on.
+            // goes on. `Moment` means that the file is still being compared or has just changed, and `Transaction` ends
+            // with the program's commit. Ordinary placing finds the name taken, and overwrites nothing.
             return match cleared {
                 Some(Err(
                     why @ (DatabaseWait::Moment | DatabaseWait::Hindered(Hindrance::Transaction)),
@@ -177,6 +180,7 @@ impl Engine {
         let is_as_before =
             target.has_rights_of(&row) && self.index.record(*id)?.as_ref() == Some(record);
         let placed = if is_as_before { self.set_attributes(local, record) } else { Ok(()) };
+        // If the watcher was asked to look at the file (`awaits_look`), the row may hide a change, and is compared too.
         if !is_as_before || self.pending.awaits_look(local) {
             self.settle(local)?;
         }
@@ -197,6 +201,9 @@ impl Engine {
         // It was an empty file without a row. The watcher may have reported it since.
         let Placed { parent, name, .. } = &target.row;
         let now = self.look(*parent, name);
+        // A row at the name is taken over only if it is of the written inode and has no base: otherwise a user's file,
+        // or another file of the log, would be recorded as this version. For the same reason a new row is made only if
+        // the inode surely still has the name.
         let local = match self.row_at(*parent, name)? {
             Some((local, row)) if is_written(&row) && row.base.is_none() => local,
             None if now.is_surely(|stat| target.is_file(stat)) => self.rows.new_id(),

@@ -115,6 +115,7 @@ impl Engine {
         }
         let is_staged = self.look_in_staging(content).may_exist();
         // The log here may be ahead or behind. If it does not name the content, this node cannot say that it has none.
+        // At `FILES_MAX` the list is cut off, and a file that was not looked at may have the bytes.
         let is_known = !files.is_empty() && files.len() < FILES_MAX;
         Ok(is_staged
             || !is_known
@@ -127,6 +128,8 @@ impl Engine {
         let Some(local) = self.row_of(id)? else { return Ok(false) };
         let Some(row) = self.row(local)? else { return Ok(false) };
         let is_unread = row.seen.as_ref().is_some_and(|seen| seen.body.is_none());
+        // While work is pending for the row, such as a look or a rename, the disk may have other bytes than the row
+        // says. If those are the last copy, a denial would get the file reverted or deleted on all nodes.
         let is_open = self.pending.is_unsettled(local);
         Ok(row.content() == Some(content) || is_unread || is_open)
     }

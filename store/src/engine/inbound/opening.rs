@@ -41,6 +41,8 @@ impl Engine {
             if is_earlier && self.is_no_directory(below)? {
                 self.inbound.unplaced.take(file);
                 self.try_place(file)?;
+                // Only a deleted file holds the move up, and only while it is still on the disk with work pending
+                // (`behind`). One that stays for good would keep the directory waiting for ever.
                 has_deleted |= self.index.record(file)?.is_none() && self.behind(below)?.is_some();
             }
         }
@@ -56,6 +58,8 @@ impl Engine {
         wanted: &Attributes,
     ) -> Result<bool, Fatal> {
         let shown = Attributes { mode: seen.stat.mode, ..seen.attributes() };
+        // `may_open` is true for more rights of group or others, another owner, or other access lists. A change that
+        // only closes the directory must not wait: that would leave its files readable for longer.
         if seen.stat.kind != Kind::Directory || !wanted.may_open(&shown) {
             return Ok(false);
         }
@@ -98,10 +102,13 @@ impl Engine {
     /// The file of a row, if the log has deleted, moved or changed it and work is pending for it. So nothing waits
     /// for a file that stays as it is, such as an ignored one.
     fn behind(&self, id: LocalId) -> Result<Option<FileId>, Fatal> {
+        // A file that is gone from the disk shows nothing, and the log has no change for one without a base.
         let Some(base) = self.row(id)?.filter(|row| row.seen.is_some()).and_then(|row| row.base)
         else {
             return Ok(None);
         };
+        // The work is its placing, or comes before that (`is_unsettled`), such as a look of the watcher. The file is
+        // not queued during such a look, but is still there to be read.
         if self.inbound.unplaced.since_of(base.id).is_none() && !self.pending.is_unsettled(id) {
             return Ok(None);
         }

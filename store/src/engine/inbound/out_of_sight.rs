@@ -45,7 +45,10 @@ impl Engine {
         let is_overdue =
             self.pending.quarantined_ms(id).is_some_and(|ms| ms + LOOK_MS <= self.clock.now_ms);
         if is_overdue
+            // A halt forbids writing to the folder.
             && self.may(Activity::Place)
+            // A file in quarantine is read by the sweep. A directory without an open look only waits for its name, and
+            // can do that out of sight.
             && self.is_directory(id)?
             && self.needs_look_below(id)?
         {
@@ -112,6 +115,8 @@ impl Engine {
         };
         let is_unplaced =
             self.file_of(child)?.is_some_and(|file| self.inbound.unplaced.since_of(file).is_some());
+        // An entry that is not queued would never leave. Local work on it, or an open look, may need the watcher, which
+        // does not see quarantine. In each case the removal could wait for ever.
         Ok(is_unplaced
             && self.pending.reason(child).is_none()
             && !self.needs_look_below(directory)?)

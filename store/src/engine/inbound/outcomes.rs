@@ -170,7 +170,8 @@ impl Engine {
             let view = View { body, attributes: facts.attributes.clone(), ..base.view.clone() };
             *base = Base::superseded(base.id, view);
         } else if self.row_of(winner)?.is_none() {
-            // The file was new to the log, but its name was not: it is an old version of the file that has the name.
+            // The file was new to the log, but its name was not: it is an old version of the file that has the name. If
+            // another row stands for that file, this one stays new, since a file of the log has only one row.
             let attributes = facts.attributes.clone();
             let place = self.place_of_facts(facts)?;
             row.base = Some(Base::superseded(winner, View { body, attributes, place }));
@@ -239,6 +240,8 @@ impl Engine {
                 // Two rows of one directory: this one stays, with all that is below the other.
                 self.take_over(other, id)?;
             } else if displaced.is_none() {
+                // The other row is in the folder, and is sent as a new file. One in quarantine is not compared yet:
+                // without the base that it gets back below, it could return to the folder as a needless copy.
                 self.leave_to_log(other, file, None)?;
                 self.settle(other)?;
             }
@@ -274,6 +277,7 @@ impl Engine {
         file: FileId,
     ) -> Result<bool, Fatal> {
         let Some(first) = self.row_of(file)?.filter(|first| *first != id) else { return Ok(false) };
+        // If the other row's file is gone, this one is the only copy on the disk and has to stay.
         let Some(first) = self.row(first)?.filter(|first| first.seen.is_some()) else {
             return Ok(false);
         };
@@ -282,7 +286,9 @@ impl Engine {
             && self.look(first.parent, &first.name).may_exist();
         // The rows are compared: below a duplicate directory, the place in terms of the log is the same.
         Ok(is_there
+            // A duplicate is moved to quarantine, so a row that is there needs no such step.
             && row.parent != LocalId::QUARANTINE
+            // At the same name there is only one file on the disk, and moving it out would empty the place.
             && (row.parent, &row.name) != (first.parent, &first.name))
     }
 
@@ -376,8 +382,10 @@ impl Engine {
                     self.settle(id)?;
                 }
                 Flight::Forgotten => {}
-                // The form that was committed may have had this write, so repeating it could do it twice. A write with
-                // large contents is not repeated either.
+                // The form that was committed may have had this write, so repeating it could do it twice. That is
+                // so only for `Sent::Again`: a write that was sent once was in no earlier form. A write with large
+                // contents is not repeated either. Their offers have ended with this entry, so the peers may drop them,
+                // and the log would name bytes that no majority holds.
                 Flight::Api(write) if write.sent == Sent::Again || !write.large.is_empty() => {
                     write.answer(Answer::Unknown);
                 }

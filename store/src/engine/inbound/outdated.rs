@@ -71,6 +71,7 @@ impl Engine {
     /// entry is applied, which would make a file that was placed look outdated.
     pub(in crate::engine) fn find_outdated(&mut self) -> Result<(), Fatal> {
         // Once the first scan is over, a local change always has pending work. Without any, no row has to be read.
+        // Before the node is live nothing is compared, and the folder is not reported to show any further entry.
         let may_be_any =
             self.is_live() && (self.pending.ids().next().is_some() || !self.has_scanned());
         for (id, since) in self.inbound.unplaced.take_left() {
@@ -103,6 +104,8 @@ impl Engine {
         Ok(())
     }
 
+    /// Whether a file can leave the list. One that waits to be placed stays: the queue may have it only since a later
+    /// entry, so `wait` would pass the earlier one.
     fn is_up_to_date(&self, id: FileId) -> Result<bool, Fatal> {
         Ok(self.inbound.unplaced.since_of(id).is_none() && !self.is_behind_local_change(id)?)
     }
@@ -112,6 +115,8 @@ impl Engine {
         let Some(local) = self.row_of(id)? else { return Ok(false) };
         let is_unsettled = self.pending.is_unsettled(local);
         let has_scanned = self.has_scanned();
+        // *Unsettled* means that the disk may have something here that the log lacks: work is pending for the row.
+        // After the first scan, every local change has that.
         if !is_unsettled && has_scanned {
             return Ok(false);
         }
@@ -124,6 +129,7 @@ impl Engine {
         let agreed = self.agreed(id)?;
         // What a power outage may have damaged is no edit of any version, so its base proves nothing.
         let agreed = if self.lifecycle.suspects.contains(&id) { None } else { agreed };
+        // If the base is the log's version, the change was made on top of it, and the folder has shown that entry.
         Ok(agreed.map(|agreed| agreed.view) != row.base.map(|base| base.view))
     }
 }

@@ -60,7 +60,8 @@ impl Engine {
         let Some(serial) = self.index.sessions().get(self.me).map(|session| session.last) else {
             return Ok(());
         };
-        // The state has no proposal of this node beyond those that were applied here.
+        // The state has no proposal of this node beyond those that were applied here. So the one in flight may still be
+        // committed, and giving its operations back would send them twice.
         if serial <= self.outbound.last_serial {
             return Ok(());
         }
@@ -96,9 +97,13 @@ impl Engine {
             for ProposedRow { id, facts, .. } in note.rows.iter().flatten() {
                 let parent = facts.parent;
                 let name = facts.name.clone();
+                // A row that still exists must keep its base and what was seen.
                 if self.row(*id)?.is_none()
+                    // The operation is looked for in the log under this directory.
                     && self.file_of(parent)?.is_some()
+                    // A row at the name would lose it to this one, and count as missing.
                     && self.row_at(parent, &name)?.is_none()
+                    // The new row says that the file is gone. If it may be there, a false deletion would be sent.
                     && self.look(parent, &name) == Found::Absent
                 {
                     let gone = Placed { parent, name, seen: None, base: None, hold: None };
@@ -186,6 +191,8 @@ impl Engine {
             // the modification time as a sign. A directory's time changes with its entries, and proves nothing.
             let is_merged = record.body != Body::Directory
                 && record.attributes.mtime == sought.facts.attributes.mtime;
+            // Equal bytes without one of these signs do not show that the operation arrived. Linking it would mark its
+            // mode and time as sent, and the log's would be placed over them.
             if Some(&record.body) == sought.facts.body.as_ref()
                 && (is_own || is_merged)
                 && self.is_free_for(sought, file)?
@@ -203,6 +210,9 @@ impl Engine {
         // The version may have been pruned from the history. But if another host has built on it, the file's version
         // vector still has this node's entry.
         let Some(base) = &sought.row.base else { return Ok(None) };
+        // If this node is the author of the current version, that entry is of a write which did not match above, such
+        // as a client's. An entry up to `after` is of an earlier edit. Either would pass an unsent edit off as sent,
+        // and the log's version would be placed over it.
         let later = self.index.record(base.id)?.filter(|record| record.author != self.me);
         let made =
             later.map(|record| record.version.get(self.me)).filter(|made| *made > sought.after);
@@ -242,7 +252,8 @@ impl Engine {
         for filter in filters {
             for old in self.index.newest_history(&filter, VERSIONS_MAX)? {
                 // This node made it after the proposal, with these bytes. A version that lost takes no file from
-                // another row.
+                // another row. A match that is too loose would mark an unsent edit as sent, and the log's version or
+                // deletion would be placed over it.
                 if old.author == self.me
                     && old.made > sought.after
                     && Some(&old.body) == body.as_ref()
@@ -256,7 +267,8 @@ impl Engine {
     }
 
     /// Whether a row can be based on a file without taking it from another row. A displaced row, a former version in
-    /// quarantine, stands for no file and so takes none.
+    /// quarantine, stands for no file and so takes none. A row whose file is taken loses its base, and would be sent
+    /// again as a new file.
     fn is_free_for(&self, sought: &Sought<'_>, file: FileId) -> Result<bool, Fatal> {
         Ok(sought.row.is_displaced() || self.row_of(file)?.is_none_or(|id| id == sought.id))
     }

@@ -191,6 +191,7 @@ impl Engine {
             let row = row.as_ref().map(|(_, row)| row);
             return Err(self.fetch_patch(id, record, row, version, size));
         };
+        // A second job would replace the first in the list, so each retry would begin the copy anew.
         if self.inbound.patch_writes.builds(id) {
             return Err(WaitReason::Patching);
         }
@@ -275,7 +276,8 @@ impl Engine {
         }
         ended.extend(std::iter::from_fn(|| self.inbound.patch_writes.take_built()));
         for id in ended {
-            // Otherwise the file stays among the waiting ones, which a later tick retries.
+            // Otherwise the file stays among the waiting ones, which a later tick retries. `try_place` itself checks
+            // neither for a halt nor for a full disk, on which the new row could not be written.
             if self.may(Activity::Place) && !self.is_short_of_space() {
                 self.try_place(id)?;
             }
@@ -333,7 +335,8 @@ impl Engine {
         self.inbound.placed_count += 1;
         self.lifecycle.unsynced.insert(*local);
         self.set_row(*local, Some(&row))?;
-        // A possible change by a user is compared first: the log's attributes must not overwrite it.
+        // A possible change by a user is compared first: the log's attributes must not overwrite it. Such a change may
+        // be in the row already, or be what the watcher was asked to look at (`awaits_look`).
         if !is_untouched || self.pending.awaits_look(*local) {
             return Ok(self.settle(*local)?);
         }

@@ -46,6 +46,7 @@ const PARENTS_MAX: usize = 2048;
 impl Engine {
     /// Places what can be placed, in log order, up to a bound a pass.
     pub(in crate::engine) fn place_all(&mut self) -> Result<(), Fatal> {
+        // A halt, such as a missing folder or a full disk, forbids writing to the folder. The files stay queued.
         if !self.may(Activity::Place) {
             return Ok(());
         }
@@ -67,6 +68,8 @@ impl Engine {
     /// the last result: they write the journal anyway, when they note the row that they are about to get.
     fn lacks_space_for(&mut self, id: FileId) -> Result<bool, Fatal> {
         self.inbound.unchecked_files += 1;
+        // The count bounds what is written on an old result. A file that has a row is always checked afresh: a removal,
+        // for example, notes no intent, so nothing else would write the journal before it.
         if self.inbound.unchecked_files < NEW_FILES_PER_CHECK && self.row_of(id)?.is_none() {
             return Ok(self.waits_for_space());
         }
@@ -75,7 +78,8 @@ impl Engine {
     }
 
     /// Whether files of applied entries must be placed before more entries are applied. Otherwise their contents
-    /// outgrow the memory and take a detour over staging.
+    /// outgrow the memory and take a detour over staging. A shorter queue is placed in one pass anyway, and few bytes
+    /// are no danger. During a halt nothing is placed, so waiting for that would keep the node from following the log.
     pub(in crate::engine) fn has_backlog(&self) -> bool {
         self.inbound.unplaced.len() >= PLACED_PER_PASS_MAX
             && self.inbound.incoming.total >= BACKLOG_BYTES
@@ -138,6 +142,8 @@ impl Engine {
             }
             self.try_place(id)?;
             if matches!(self.inbound.stuck.get(id), Some(WaitReason::Later(_)))
+                // A file that is in the queue again was not tried, so its reason is stale and says nothing about the
+                // rest.
                 && !self.inbound.unplaced.has_turn(id)
             {
                 // It was tried and still waits for a large file, so all behind it have to wait too.
@@ -296,9 +302,12 @@ impl Engine {
             return Ok(());
         }
         let Some(mut row) = self.row(local)? else { return Ok(()) };
+        // An evicted row without `seen` has lost its file, so there is nothing to bring back.
         let is_evicted = row.state() == RowState::Evicted && row.seen.is_some();
         // An evicted file waits in quarantine for its name. If it is unedited and a directory replaces it, it need not
-        // come back first.
+        // come back first. It is removed in quarantine instead, because its move could wait for ever, as explained
+        // below. A directory has to come back with its entries, and so has a file whose bytes are not known to be those
+        // of its base.
         let seen = row.seen.as_ref().and_then(|seen| seen.body.as_ref());
         let is_replaced = record.body == Body::Directory
             && row.base.as_ref().is_some_and(|base| {
@@ -354,9 +363,13 @@ impl Engine {
     /// Whether the log has moved an unread row out of a directory that is in quarantine. The watcher cannot read it there,
     /// and that directory may be waiting for it to leave.
     fn leaves_quarantine_unread(&self, row: &Placed, record: &Record) -> Result<bool, Fatal> {
+        // A row that is read can be compared where it is, and is moved by the ordinary steps.
         Ok(row.seen.as_ref().is_some_and(|seen| seen.body.is_none())
+            // A row directly in quarantine is evicted itself, which the caller tests.
             && row.parent != LocalId::QUARANTINE
+            // An entry that the log has not moved comes back with its directory.
             && row.base.as_ref().is_some_and(|base| base.view.place != place_in_log(record))
+            // In the folder the watcher reads it first, since it may hold an edit.
             && self.rows().is_within(row.parent, LocalId::QUARANTINE)?)
     }
 
@@ -367,6 +380,8 @@ impl Engine {
         local: LocalId,
         row: &Placed,
     ) -> Placing<Option<View>> {
+        // A change of this row is in the outbox or in flight. Placing would replace the base on which it was made,
+        // before the log has decided between the two versions.
         if self.pending.is_ahead(local) {
             return Err(WaitReason::Row(local).into());
         }
@@ -417,6 +432,9 @@ impl Engine {
     /// the writer, a restore would leave the other link with a wrong mode. An exchange breaks the link.
     fn is_hard_link_under_writer(&mut self, local: LocalId) -> Result<bool, Fatal> {
         let Some(row) = self.row(local)? else { return Ok(false) };
+        // There is a fence if another host is the writer, and an own directory if this one is. Elsewhere the link is
+        // kept, and the change of the other name is sent as an edit. Directories are left out, since their link count
+        // is above 1 without any second name.
         Ok((self.fence_around(&row)?.is_some() || self.own_directory(local)?.is_some())
             && self.dir(row.parent).is_ok_and(|dir| {
                 dir.look(&row.name).is_surely(|stat| stat.kind != Kind::Directory && stat.nlink > 1)
@@ -429,6 +447,7 @@ impl Engine {
         let mut at = id;
         let top = loop {
             if let Some(local) = self.row_of(at)?
+                // A row without `seen` is of a directory that was deleted here, and nothing can be put into that.
                 && (local == LocalId::ROOT || self.seen_stat(local)?.is_some())
             {
                 break local;
@@ -499,11 +518,14 @@ impl Engine {
             Err(FolderError::NotEmpty(_) | FolderError::NotDirectory(_))
                 if row.parent == LocalId::QUARANTINE =>
             {
+                // Its entries are about to be placed elsewhere or removed. Returning it now would show a deleted
+                // directory under the name of a conflict copy.
                 if self.is_being_emptied(local)? {
                     return Err(WaitReason::RemovalsFirst.into());
                 }
                 // Something here is not in the log and has to be proposed. The watcher does not list quarantine, so the
                 // directory goes back into the folder. It stays deleted unless a new entry is found in it.
+                // `NotDirectory` means that a file has its name there, which may be a user's, and so returns too.
                 let base = row.base.clone();
                 self.return_to_folder(local, row)?;
                 Ok(self.keep_deleted(local, base)?)
@@ -517,6 +539,7 @@ impl Engine {
                     return Ok(());
                 }
                 let waits = self.examine_and_wait(error, row.parent, &row.name);
+                // A wait that is not `is_undecided` names an ignored or special file, which no scan would remove.
                 if matches!(&waits, Err(NotPlaced::Waits(why)) if why.is_undecided()) {
                     // It may have an entry that the watcher has not reported.
                     self.ask_rescan(local)?;

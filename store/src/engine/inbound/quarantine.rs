@@ -56,6 +56,7 @@ impl Engine {
             // A bind mount shows this very file, as in a container. The history would take it from its owner, and
             // delete it in the end, while the mount still shows it.
             _ if self.mounts.shows_file(&seen.stat) => {}
+            // A symlink with an unknown body is one that a user put there at the last moment, and is kept.
             (Kind::Symlink, Some(_)) => {
                 // The log has its target.
                 if let Err(error) = self.disk.staging.unlink(name) {
@@ -66,6 +67,7 @@ impl Engine {
             (Kind::File, Some(Body::File { content: UNREADABLE, .. })) => {
                 // The disk could not read it and a sound copy has replaced it, so it has no bytes to keep.
                 let staging = &self.disk.staging;
+                // But a program that has it open, or may have, could still write an edit into it.
                 if writers(staging, name) == Writers::None && staging.unlink(name).is_ok() {
                     return Ok(());
                 }
@@ -104,7 +106,8 @@ impl Engine {
             Ok(file) => file,
             // It may have a writer, and the sweep tries again.
             Err(FolderError::Other { .. } | FolderError::Unstable(_)) => return false,
-            // The daemon may not open it. A large file is judged by its metadata anyway, and that was as expected.
+            // The daemon may not open it. A large file is judged by its metadata anyway, and that was as expected. A
+            // small one is not kept unread here, and is judged in quarantine.
             Err(_) => return size > INLINE_BYTES_MAX && self.keep_in_history(name, content),
         };
         let Some(stat) = stat_if_closed_with(staging, name, &file, content, size) else {
@@ -119,6 +122,7 @@ impl Engine {
     /// Removes a content from the history again if a user has asked to forget it. A version can reach the history long
     /// after that: it was ignored, or a program had it open.
     fn drop_if_forgotten(&self, content: ContentId) {
+        // During the replay the index shows the past, and a later entry may have given the content to a file again.
         if self.is_live() && self.index.is_forgotten(content).unwrap_or(false) {
             drop(self.disk.history.drop_object(content));
         }
@@ -224,7 +228,8 @@ impl Engine {
         if self.pending.is_in_flight(id) || self.pending.is_refused(id) {
             return Ok(());
         }
-        // After a power outage the rows may be older than the disk, until the scan has ended.
+        // After a power outage the rows may be older than the disk, until the scan has ended. An old version could be
+        // taken for an edit and sent, or the reverse.
         if self.is_recovering() {
             return Ok(());
         }
@@ -242,13 +247,16 @@ impl Engine {
             return self.drop_rows_from(id);
         }
         let (Some(seen), Some(stat)) = (&row.seen, now) else {
-            // The row has no file any more. It stays only while the rows below it need a parent.
+            // The row has no file any more. It stays only while the rows below it need a parent. Dropping them earlier
+            // would forget a user's deletion or rename that the log does not have yet.
             if self.has_proposals_below(id)? {
                 return Ok(());
             }
             self.pending.release(id);
             return self.drop_rows_from(id);
         };
+        // Placing would move this other inode to the name as if it were the log's directory. A file needs no such test,
+        // since another inode makes it unread. Nor does a displaced directory, which is only emptied.
         if seen.stat.kind == Kind::Directory && !row.is_displaced() && !seen.stat.same_inode(&stat)
         {
             // A user replaced it before a directory above left the folder. The row's own file is placed anew.
@@ -263,6 +271,7 @@ impl Engine {
         if self.is_left_by_outage(&row, stat)? {
             return self.finish_unread(id, row, stat);
         }
+        // Its edit is in the outbox, but the log has deleted the directory that the proposal has to name.
         if self.pending.is_queued(id) && self.home_in_log(&row)?.directory().is_none() {
             // It cannot be proposed from here: its directories have to be made again.
             return self.return_to_folder(id, row);
@@ -286,9 +295,11 @@ impl Engine {
         // A row that waits for a name and gets here will not get one: the log has deleted its file, or it is ignored.
         if stat.kind == Kind::Directory {
             if seen.body.is_none() && !row.is_displaced() {
-                // Nothing is decided about an unread row, and the watcher cannot read it here.
+                // Nothing is decided about an unread row, and the watcher cannot read it here. A displaced directory is
+                // never compared with the log, so it need not be read.
                 return self.record_content(id, row, stat, Body::Directory);
             }
+            // No placing is queued that would remove it, so without a comparison it would stay for ever.
             if waits_for_name && self.is_overdue(&row) {
                 return self.settle_aside(id, &row);
             }
@@ -334,6 +345,7 @@ impl Engine {
         if is_unread && self.is_hidden(base.id, &record)? {
             return Ok(false);
         }
+        // It is in no queue, so nothing else would ever bring it back.
         if self.is_overdue(row) {
             self.inbound.unplaced.insert(base.id);
         }
@@ -392,6 +404,7 @@ impl Engine {
             return Ok(false);
         }
         let agreed = self.index.record(base.id)?;
+        // If the log has the same bytes by now, there is nothing to send. If it has deleted the file, the edit wins.
         Ok(agreed.is_none_or(|agreed| agreed.body != *body))
     }
 
@@ -424,6 +437,7 @@ impl Engine {
             Writers::Unknown if self.clock.now_ms < until_ms => {
                 return self.keep(id, Quarantined::PossibleWriter { until_ms });
             }
+            // Some file systems can never tell, so an unknown writer must not keep the file for ever.
             Writers::Unknown | Writers::None => {}
         }
         // Through a bind mount of this file, a program can open it again at any time.
@@ -535,7 +549,10 @@ impl Engine {
             matches!(base.view.body, Body::File { size, .. } if size == stat.size)
                 && mtime == stat.mtime
         });
+        // Without a base there is no version to compare it with, so it may be a user's only copy.
         let Some(base) = &row.base else { return self.return_to_folder(id, row) };
+        // Either test alone could send an edit to the history. The row's metadata was taken after the file came out, so
+        // it may include the edit. And another inode can have the size and time of the base, as after `cp -p`.
         if is_as_seen && is_as_base {
             let body = base.view.body.clone();
             return self.record_content(id, row, stat, body);
@@ -571,6 +588,7 @@ impl Engine {
             Some(base) => self.row_of(base.id)?,
             None => None,
         };
+        // It still stands for its file and waits for its name, so placing brings it back whole.
         if into == Some(id) && !row.is_displaced() {
             return Ok(());
         }
@@ -579,6 +597,7 @@ impl Engine {
             // No directory can take its entries, and they may be a user's.
             _ => return self.return_to_folder(id, row),
         };
+        // The moves write to the folder, which a halt forbids.
         if !self.may(Activity::Place) {
             return self.keep(id, Quarantined::Returning(None));
         }
@@ -595,7 +614,8 @@ impl Engine {
                 self.hand_over(id, name, &from, into, &to)?;
             }
         }
-        // Only such entries are left. They go back into the folder with their directory.
+        // Only such entries are left. They go back into the folder with their directory. An empty directory is removed
+        // instead, or it would return as an empty conflict copy.
         if staying > 0 && staying == names.len() {
             return self.return_to_folder(id, row);
         }

@@ -36,7 +36,8 @@ impl Engine {
         let Some((other, row)) = self.row_at(parent, name)? else { return Ok(None) };
         let both_directories = wanted.is_some_and(|(_, record)| record.body == Body::Directory)
             && row.seen.as_ref().is_some_and(|seen| seen.stat.kind == Kind::Directory);
-        // The log is about to decide between the two files.
+        // The log is about to decide between the two files. The outcome is linked to the row as it was proposed, so its
+        // file must not be moved meanwhile.
         if self.pending.is_in_flight(other) {
             return Err(WaitReason::Row(other).into());
         }
@@ -62,7 +63,8 @@ impl Engine {
                 Err(WaitReason::Row(other).into())
             };
         };
-        // Its change is still to be sent, or its deletion awaits the mass-deletion check or a person.
+        // Its change is still to be sent, or its deletion awaits the mass-deletion check or a person. The steps below
+        // would drop the row and so forget the deletion, or evict the file and so forget an unsent rename.
         if self.pending.is_queued(other) || self.pending.is_withheld(other) {
             return Err(WaitReason::Row(other).into());
         }
@@ -84,7 +86,9 @@ impl Engine {
             return Ok(Some(other));
         }
         match or_waits(self.take_away(other))? {
-            // Entries that cannot leave may be what keeps a deleted directory.
+            // Entries that cannot leave may be what keeps a deleted directory. `is_undecided` means that the removal
+            // waits for a row or a look. After an error of the file system, evicting them would hide files and free
+            // nothing.
             Err(why) if why.is_undecided() && self.evict_waiting_entries(other)? => {
                 self.take_away(other)?;
             }
@@ -117,6 +121,7 @@ impl Engine {
         }
         row.base = Some(Base { id, view, version });
         self.directory_joined(local);
+        // A zero time marks a directory that no node has sent itself. Its author is the node whose change needed it.
         if record.author == self.me && record.attributes.mtime == Time::default() {
             // The log has made it as a missing parent, so only this disk has a time for it.
             self.directory_proposed(local);
@@ -179,7 +184,10 @@ impl Engine {
         let mut has_evicted = false;
         for id in self.rows().below(directory, CYCLE_ROWS_MAX)?.unwrap_or_default() {
             let Some((file, row)) = self.file_of(id)?.zip(self.row(id)?) else { continue };
-            // An entry that waits for its turn keeps its name until then.
+            // An entry that waits for its turn keeps its name until then. A wait for a row or a look (`is_undecided`),
+            // or for its new parent (`DirectoryFirst`), may be part of the cycle. `Blocked` may last until a person
+            // acts, and would hold up the other file as long. A wait for a content or a program ends without this name,
+            // so an eviction would only take the file out of the users' sight.
             let has_failed = self.inbound.stuck.get(file).is_some_and(|why| {
                 why.is_undecided()
                     || matches!(why, WaitReason::DirectoryFirst | WaitReason::Blocked(_))
@@ -228,6 +236,7 @@ impl Engine {
                 // A deleted directory that is kept for its ignored files may still have the name.
                 self.move_kept_aside(parent, &record.name)?;
             }
+            // The row of its directory shows a file or symlink by now, so there is nothing to rename it from.
             if self.is_no_directory(row.parent)? {
                 // It went with its directory, and the watcher has not reported that.
                 self.children_vanish(row.parent)?;
@@ -241,6 +250,8 @@ impl Engine {
             self.note_intent(local, &moved)?;
             if let Err(error) = from.rename_no_replace(&row.name, &to, &record.name) {
                 self.ask_examine(row.parent, &row.name)?;
+                // `EINVAL` means a move into itself only for a directory that changes its parent. In any other case it
+                // is an error to report, and no move of a parent would end the wait.
                 if error.errno() == Errno::INVAL
                     && record.body == Body::Directory
                     && parent != row.parent
@@ -290,7 +301,9 @@ impl Engine {
     ) -> Placing<()> {
         row.base = row.base.map(|base| with_place(base, record));
         let now = to.look(&row.name);
-        // If something else has the name of a directory by now, the watcher will report it. The rows below go then.
+        // If something else has the name of a directory by now, the watcher will report it. The rows below go then. If
+        // the row took that inode now, the report would find no change, and those rows would stay under the wrong
+        // directory. A file's row can take any inode, since its content is read again.
         if let (Some(seen), Found::Present(stat)) = (&mut row.seen, now)
             && (seen.stat.kind != Kind::Directory || seen.stat.same_inode(&stat))
         {

@@ -51,6 +51,7 @@ impl Engine {
         id: LocalId,
         row: Placed,
     ) -> Result<(), Fatal> {
+        // A halt, such as a missing folder or a full disk, forbids writing to the folder.
         if !self.may(Activity::Place) {
             return self.keep(id, Quarantined::Returning(None));
         }
@@ -72,6 +73,7 @@ impl Engine {
     /// The engine has given a directory another name, as a new one. If `base` is one that the log has deleted, it stays
     /// deleted: only a new entry in it brings it back.
     pub(super) fn keep_deleted(&mut self, id: LocalId, base: Option<Base>) -> Result<(), Fatal> {
+        // A row that still has its base was not moved, as when its return has to wait, and stays as it is.
         let row = self.row(id)?.filter(|row| row.base.is_none());
         let Some((mut row, mut base)) = row.zip(base) else { return Ok(()) };
         base.view.place = self.place_of(&row)?;
@@ -94,7 +96,9 @@ impl Engine {
             None if is_from_history => former_file(&row.name),
             None => None,
         };
-        // An edit wins over the deletion of its directory, and nothing is left there for it to conflict with.
+        // An edit wins over the deletion of its directory, and nothing is left there for it to conflict with. While the
+        // directory is in the log, the name may belong to the newer version. A file of unknown origin is not known to
+        // be an edit, so it never takes the plain name.
         let keeps_name = file.is_some() && self.home_in_log(&row)?.directory().is_none();
         // This is remembered so that the log lists the new file as a conflict of the old one, which it can from this
         // level on. It is saved before the move, in case of a kill.
@@ -112,7 +116,8 @@ impl Engine {
             Err(errno) => return self.keep(id, Quarantined::returning(errno)),
         };
         // A mount follows the file into the folder, so its program goes on saving to the copy. The status has to say
-        // so.
+        // so. A file from the history was saved through such a mount already. For a replaced version, `shows_file` says
+        // that a bind mount still shows this inode.
         if let Some(seen) = &row.seen
             && (is_from_history || (row.is_displaced() && self.mounts.shows_file(&seen.stat)))
         {
@@ -210,6 +215,7 @@ impl Engine {
         let above_ino = above.dir.stat_self().map_err(WaitReason::Blocked)?.ino;
         let look = Observation::from_walk((&above.path, above_ino), name, stat);
         self.observe(Observation { seen: observation::Seen::Directory(stat), ..look })?;
+        // The report may have left the row of a former file at the name, which must not become the parent.
         let is_this_directory =
             |row: &Placed| row.seen.as_ref().is_some_and(|seen| seen.stat.same_inode(&stat));
         let (id, _) = self

@@ -51,7 +51,8 @@ impl Engine {
         }
         self.inbound.incoming.remove(id);
         let has_room = self.inbound.incoming.has_room_for(data);
-        // A start places nothing until it has read the log, so very many contents may pile up.
+        // A start places nothing until it has read the log, so very many contents may pile up. A live node places its
+        // backlog before it applies more entries, so little exceeds the memory, and that is stashed.
         if !has_room && !self.is_live() && self.spool_incoming(id, *content, data) {
             return Ok(());
         }
@@ -94,7 +95,8 @@ impl Engine {
     /// files are not about to be placed go there now, some at a time.
     pub(in crate::engine) fn drains_spool(&mut self) -> bool {
         let next: Vec<_> = self.inbound.incoming.spool.iter().take(UNSPOOLED_MAX).collect();
-        // Placing is about to use these contents, which is cheaper than stashing them first.
+        // Placing is about to use these contents, which is cheaper than stashing them first. That holds only for files
+        // in the queue, and not during a halt. Otherwise the checkpoint could wait for ever.
         if self.may(Activity::Place)
             && next.iter().any(|(id, _)| self.inbound.unplaced.has_turn(*id))
         {
@@ -145,11 +147,13 @@ impl Engine {
     /// stays until the rows can be trusted.
     pub(in crate::engine) fn drop_kept_content(&mut self, id: FileId, body: Option<&Body>) {
         self.lifecycle.suspects.remove(&id);
+        // The row may claim bytes that the outage has destroyed, and the kept content may be their only copy.
         if self.is_in_doubt() {
             return;
         }
         self.inbound.incoming.remove(id);
         if let Some(Body::File { content, .. }) = body
+            // Only a copy that was stashed because of the outage goes. Any other may be there for another file.
             && self.inbound.incoming.remove_in_doubt(*content)
             && self.disk.staging.unlink(&whole_name(*content)).is_ok()
         {
@@ -339,7 +343,8 @@ impl Engine {
             return self.write_staged(name, NewFile { bytes: &[], properties, xattrs });
         }
         let whole = whole_name(content);
-        // A version that is named by a tree is a service's file, and is built from patches under its whole name.
+        // A version that is named by a tree is a service's file, and is built from patches under its whole name. If it
+        // is there already, built or fetched whole, another job would only copy it again.
         if content.is_tree() && !self.look_in_staging(content).surely_exists() {
             self.stage_patched(id, record, content, size)?;
         }
@@ -372,6 +377,7 @@ impl Engine {
         if self.inbound.stuck.waiting_for(content).len() > 1
             && let Ok((_, Some(bytes))) =
                 self.disk.staging.read_small(&whole_name(content), INLINE_BYTES_MAX)
+            // Files are written from the cache unchecked, so damaged bytes would reach all of them.
             && content.names(&bytes)
         {
             self.inbound.repeated.insert(content, bytes);

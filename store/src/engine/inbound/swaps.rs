@@ -74,6 +74,7 @@ impl Engine {
     pub(in crate::engine) fn vacate_name(&mut self, row: &Placed) {
         // The base counts too: a walk may have missed the directory at its former name, and so cleared `seen`.
         let was_directory = row.base.as_ref().is_some_and(|base| base.view.body == Body::Directory);
+        // Below `Level::RULES` the log does not give the name to a successor, so keeping it free would gain nothing.
         if (was_directory || directory_of(row).is_some()) && self.index.level() >= Level::RULES {
             self.inbound.swaps.vacate(row.parent, row.name.clone(), self.clock.now_ms);
         }
@@ -82,6 +83,8 @@ impl Engine {
     /// Waits before another node's new directory takes a name between the two renames of a swap on this host: the
     /// second rename would fail, or with `mv` go into that directory.
     pub(super) fn await_swap(&self, parent: LocalId, record: &Record) -> Placing<()> {
+        // The wait has a time limit, because most renames have no second one. It ends earlier once a row has the name:
+        // the gap is closed then, and the two directories are dealt with like any others at one name.
         if record.body == Body::Directory
             && self
                 .inbound
@@ -97,6 +100,7 @@ impl Engine {
 
     /// The directory that the log has moved to the name of this local one, while it is still elsewhere on this disk.
     pub(super) fn successor_of(&self, id: LocalId, row: &Placed) -> Result<Option<FileId>, Fatal> {
+        // The log merges only directories in this way, and only from this level on. The disk must not do otherwise.
         if self.index.level() < Level::RULES || directory_of(row).is_none() {
             return Ok(None);
         }
@@ -132,9 +136,13 @@ impl Engine {
         // directory in the log, and the two would wait for each other.
         let own_change = self.row_of(successor)?.and_then(|local| self.pending.reason(local));
         let may_need_it = matches!(own_change, Some(Wait::Queued(Some(_))));
+        // `Queued(Some(_))` is such a change: it is in the outbox, and something kept the last proposal from taking it.
+        // A clashing directory would wait for a merge that never comes.
         Ok(if is_clashing || may_need_it {
             NewDirectory::Apart
         } else {
+            // Sent now, the log would take it for the successor, which has a row already. So it would stay new, and be
+            // sent again and again.
             NewDirectory::Merged(successor)
         })
     }
@@ -148,7 +156,10 @@ impl Engine {
         record: &Record,
     ) -> Placing<Option<Placed>> {
         let Some((other, there)) = self.row_at(parent, &record.name)? else { return Ok(None) };
-        // A directory that the log has is moved to its own place instead, and an ignored one is never touched.
+        // A directory that the log has is moved to its own place instead, and an ignored one is never touched. Merging
+        // the first would move its entries, which would be sent as a user's renames. Merging the second would put files
+        // of this host alone into a replicated directory. If no successor is coming, this is an ordinary taken name,
+        // which the caller frees.
         if self.successor_of(other, &there)?.is_none()
             || self.is_logged(&there)?
             || self.is_ignored_row(other, &there)?
@@ -160,7 +171,8 @@ impl Engine {
         // their rule has gone.
         let stays_apart = there.base.is_some()
             && (self.sightings.ignoring.has_pins() || self.holds_only_ignored(other, &there)?);
-        // What a power outage has left is recognised only in its own directory.
+        // What a power outage has left is recognised only in its own directory. `Superseded` marks it as not to be
+        // sent. In the successor, its entries could pass for a user's new files.
         let is_left_by_outage =
             self.lifecycle.outage.is_some() && there.state() == RowState::Superseded;
         let fit =
@@ -247,9 +259,12 @@ impl Engine {
                 // along, since that change may be waiting for this merge. So does a deleted directory, which its own
                 // entries may keep.
                 if let Some((id, row @ Placed { base: Some(base), .. })) = &entry
+                    // A local change is in the outbox, or has a large content that is offered to the other nodes first.
                     && !self.pending.is_queued(*id)
                     && !self.pending.is_offered(*id)
+                    // The log has a change of the entry that is not placed yet.
                     && self.inbound.unplaced.since_of(base.id).is_some()
+                    // This is false only for a deleted directory.
                     && (directory_of(row).is_none() || self.is_logged(row)?)
                 {
                     return Ok(Fit::Later);
@@ -292,6 +307,8 @@ impl Engine {
             return Ok(Err(Fit::Never));
         };
         // The log is about to decide about the directory, or the name service has yet to tell whom its rights are for.
+        // In the first case the outcome may give it a base, and a merge would have dropped its row. In the second, the
+        // test for private files below has nothing to compare.
         if self.pending.is_in_flight(from) || one.lacks_names() {
             return Ok(Err(Fit::Later));
         }
@@ -299,6 +316,7 @@ impl Engine {
         if self.is_logged(&source)? {
             return Ok(Err(Fit::Never));
         }
+        // Without the owner's rights in both, the renames could fail after the exchange and leave half a merge.
         let may_move_entries = one.stat.mode & other.stat.mode & OWNER_CHANGES == OWNER_CHANGES;
         // Private files must not end up in a directory that more users can read.
         if !may_move_entries || !other.attributes().shows_no_more_than(&one.attributes()) {

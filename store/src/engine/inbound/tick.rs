@@ -31,7 +31,9 @@ impl Engine {
     /// When the next [`Self::inbound_tick`] is due, in milliseconds of this run. `None` lets an idle node sleep.
     pub(in crate::engine) fn inbound_deadline(&self) -> Option<u64> {
         let timers = self.inbound.carried.check_ms().into_iter().chain(self.databases.deadline());
-        // These are polled at every tick. Otherwise only work with a time of its own wakes the engine.
+        // These are polled at every tick. Otherwise only work with a time of its own wakes the engine. Without the
+        // polling, an idle node would never retry a stuck file, nor a file outside the folder that has no row and may
+        // be an edit. The results of writes on other threads have to be collected too.
         let is_polling = !self.inbound.stuck.is_empty()
             || self.inbound.rowless_count() > 0
             || !self.inbound.database_writes.is_empty()

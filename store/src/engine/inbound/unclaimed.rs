@@ -20,6 +20,7 @@ impl Engine {
     /// Notes a name in quarantine if its row ceases to stand for a file there. Usually the file has left. If the look
     /// fails, the file may still be there, so it is noted too.
     pub(in crate::engine) fn note_unclaimed(&mut self, former: &Placed, row: Option<&Placed>) {
+        // A row without `seen` stands for no file, even if it keeps the name, and the sweep drops it.
         let stays = row.is_some_and(|row| {
             row.seen.is_some() && (row.parent, &row.name) == (former.parent, &former.name)
         });
@@ -34,7 +35,8 @@ impl Engine {
     /// Gives rows to the files that were noted, and moves those to quarantine that the disk refused before.
     pub(in crate::engine) fn claim_files(&mut self) -> Result<(), Fatal> {
         for name in std::mem::take(&mut self.inbound.unclaimed) {
-            // A row may have come to stand for it since.
+            // A row may have come to stand for it since. A second row would take the name from that one, and with it
+            // the base that tells of which version the file is an edit.
             if self.row_at(LocalId::QUARANTINE, &name)?.is_none_or(|(_, row)| row.seen.is_none()) {
                 self.claim_file(name)?;
             }
@@ -58,7 +60,8 @@ impl Engine {
         };
         log::info!("event=unclaimed_file name=\"{name}\"");
         // The file is hashed here, since the sweep reads only small files, and would take any large one for an edit.
-        // While a program writes to it, its content stays unknown.
+        // While a program writes to it, its content stays unknown. Where the file system cannot tell, it is hashed all
+        // the same: the sweep notices a later write by its size and time.
         let is_closed =
             stat.kind == Kind::File && writers(&self.disk.quarantine, &name) != Writers::Some;
         let file = is_closed.then(|| self.disk.quarantine.open_read(&name).ok()).flatten();

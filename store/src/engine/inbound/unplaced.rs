@@ -28,7 +28,7 @@ pub(in crate::engine) struct Unplaced {
     left: Vec<(FileId, Index)>,
     /// Log index given to files queued from now on.
     now: Index,
-    /// The highest log index up to which everything was in the folder at some time.
+    /// The log index up to which the folder showed everything, as last reported.
     pub(in crate::engine) floor: Index,
 }
 
@@ -82,6 +82,7 @@ impl Unplaced {
 
     /// Notes that a file is in the folder now, unless it was queued again meanwhile.
     fn done(&mut self, id: FileId) {
+        // It still lacks a change. Without its log index, `wait` would succeed before that is placed.
         if self.queue.contains(id) {
             return;
         }
@@ -95,6 +96,7 @@ impl Unplaced {
     /// Notes that a file has changed in the log, and that the comparison with its row did not queue it. It is either up
     /// to date or kept back by a local change, which the caller of [`Self::take_left`] finds out.
     pub(in crate::engine) fn passed_over(&mut self, id: FileId) {
+        // A file that waits already is counted under an earlier entry, and gets into `left` when that wait ends.
         if !self.since.contains_key(&id) {
             self.left.push((id, self.now));
         }

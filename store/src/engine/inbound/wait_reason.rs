@@ -60,8 +60,11 @@ pub(in crate::engine) enum WaitReason {
 }
 
 impl WaitReason {
-    /// Whether the folder is not as the step expected, and nothing has failed. A further look, or moving other files
-    /// out of the way, may end such a wait.
+    /// Whether the folder is not as the step expected, and the step has not failed. A further look, or moving files out
+    /// of the way, may end such a wait. Callers then ask for a scan, or evict files to break a cycle of renames. `Row`
+    /// and `Look` may be links of such a cycle. After `Retry` or `Stranded` the file is still at its old place, where
+    /// it may keep a deleted directory. A wait for a content or a program ends without these steps, and an eviction
+    /// would only hide the file meanwhile.
     pub(super) fn is_undecided(&self) -> bool {
         matches!(self, Self::Row(_) | Self::Look(..) | Self::Retry | Self::Stranded)
     }

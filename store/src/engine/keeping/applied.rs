@@ -33,7 +33,8 @@ impl Engine {
         pruned: &[HistoryRow],
     ) -> Result<(), Fatal> {
         for (op, outcome) in change.ops.iter().zip(outcomes) {
-            // An operation without effect makes no version.
+            // An operation without effect makes no version. Its bytes would take room in the history, and no list of
+            // versions would lead to them.
             if matches!(outcome, Outcome::Not(_) | Outcome::Refused(_)) {
                 continue;
             }
@@ -50,6 +51,7 @@ impl Engine {
                 }
             }
         }
+        // Without a snapshot nothing is pinned. A later one of the present does not need what is displaced now.
         if !self.index.snapshots().all().is_empty() {
             for touch in touched {
                 self.note_displaced(touch);
@@ -66,6 +68,7 @@ impl Engine {
         else {
             return;
         };
+        // A rename or a `chmod` leaves the content in the folder.
         if content_of(touch.after.as_ref()) == Some(content) {
             return;
         }
@@ -83,6 +86,8 @@ impl Engine {
     fn keep_put(&mut self, content: ContentId, size: u64) {
         let staging = &self.disk.staging;
         let history = &self.disk.history;
+        // With other nodes, those keep the version when they replace it. A spare copy is only a precaution, so it must
+        // not push real old versions out of the history (`has_room_for_spare`). And one copy is enough.
         if !self.peers().is_empty() || !history.has_room_for_spare(size) || history.has(content) {
             return;
         }
@@ -90,6 +95,7 @@ impl Engine {
         let name = Name::made("t.draft.spare".to_owned());
         let Ok(source) = staging.open_read(&whole_name(content)) else { return };
         let Ok(spare) = staging.create_anew(&name) else { return };
+        // A reflink shares the blocks, and is quick at any size.
         let is_copied = spare.clone_from(&source)
             || (size <= COPIED_BYTES_MAX && copy(&source, &spare, size).is_ok());
         // The copy is only a precaution, so a failure is no error.

@@ -111,7 +111,9 @@ impl Engine {
     ) -> Result<(), Fatal> {
         for touch in touched {
             // The version is displaced, the entry is applied late, and the file on this disk has never reached that
-            // version.
+            // version. Each test saves a needless search and fetch: a small version came in the log; a rename or
+            // `chmod` keeps the body; a busy node skips versions on purpose, and would fall further behind by fetching
+            // them; and a version that the base `covers` was on this disk, and enters the history from there.
             if let Some(before @ Record { body: Body::File { size, .. }, .. }) = &touch.before
                 && *size > INLINE_BYTES_MAX
                 && touch.after.as_ref().is_none_or(|after| after.body != before.body)
@@ -132,7 +134,8 @@ impl Engine {
     /// Starts the search for versions displaced after an entry, and stores that it is owed.
     fn search_versions_after(&mut self, after: Index) -> Result<(), Fatal> {
         let backfill = &mut self.keeping.backfill;
-        // A search that is under way must not be narrowed.
+        // A search that is under way must not be narrowed. The versions that it has yet to reach would never be
+        // fetched.
         if backfill.versions == Pass::Done || after < backfill.missed_after {
             backfill.missed_after = after;
         }
@@ -148,7 +151,9 @@ impl Engine {
         }
         self.find_lacking_versions()?;
         // The files of the folder come first: old versions must not delay their transfers, and small files can be
-        // packed only once they are placed.
+        // packed only once they are placed. The packing passes each file only once, and one that it cannot read then
+        // stays without a copy. So it waits until the rows show the disk (`has_scanned`), the folder is present and has
+        // been filled for the first time (`Filled`), and all entries up to `from` are placed (`placed_index`).
         if self.has_scanned()
             && self.folder_condition() == FolderCondition::Filled
             && self.placed_index() >= self.keeping.backfill.from
@@ -164,6 +169,7 @@ impl Engine {
         let Backfill { versions: Pass::After(before), wanted, .. } = &self.keeping.backfill else {
             return Ok(());
         };
+        // Without a pause, a new node would hold the whole list of old versions in memory.
         if wanted.queued() >= QUEUED_MAX {
             return Ok(());
         }
@@ -225,11 +231,13 @@ impl Engine {
         let now_ms = self.clock.now_ms;
         for content in self.keeping.backfill.wanted.fetching() {
             let failure = self.contents.transfers.failure_of(content);
-            // A fetch that is gone without a failure was ended by another part of the engine.
+            // A fetch that is gone without a failure was ended by another part of the engine. It would otherwise keep
+            // its place among the few fetches for ever.
             if failure.is_some() || !self.contents.transfers.fetching.contains(&content) {
                 let wanted = &mut self.keeping.backfill.wanted;
                 wanted.end_fetch(content);
                 match failure {
+                    // None of these says that the content is lost: its holder may be offline or busy for now.
                     None | Some(FetchFailure::NobodyReachable | FetchFailure::Busy) => {
                         wanted.rest(content, failure, now_ms);
                     }
@@ -243,6 +251,8 @@ impl Engine {
         self.keeping.backfill.wanted.wake(now_ms);
         self.begin_version_fetches()?;
         let backfill = &mut self.keeping.backfill;
+        // The search has seen all rows, and nothing is queued, being fetched or waiting for a retry (`due_ms`). Ending
+        // earlier would clear the alarm, and drop the row by which a restart resumes, while versions are missing.
         if backfill.versions == Pass::Through && backfill.wanted.due_ms().is_none() {
             backfill.versions = Pass::Done;
             // The fetched versions may have filled the gap that the status shows.
@@ -267,6 +277,7 @@ impl Engine {
 
     /// Moves a content that has arrived in staging into the history, if it was fetched as an old version.
     pub(in crate::engine) fn old_version_came(&mut self, content: ContentId) -> Result<(), Fatal> {
+        // It was fetched for a file or a client, which expect it in staging.
         if !self.keeping.backfill.wanted.end_fetch(content) {
             return Ok(());
         }
@@ -285,6 +296,9 @@ impl Engine {
         let Pass::After(after) = self.keeping.backfill.small_files else { return Ok(()) };
         let records = self.index.records(after, PER_TICK)?;
         for (_, record) in &records {
+            // An empty file has no bytes, and packs are only for small contents. Full packs would make room by dropping
+            // old versions. `whole_piece` reads the bytes and checks their hash, so a file that was edited meanwhile is
+            // skipped.
             if let Body::File { content, size: size @ 1..=INLINE_BYTES_MAX } = record.body
                 && self.disk.history.has_room_in_packs(size)
                 && !self.disk.history.has_version(content)

@@ -23,6 +23,7 @@ impl Engine {
         let placed = self.placed_index();
         let removals = self.disk.history.removals();
         let state = &mut self.keeping.completeness;
+        // A search that is under way goes on at the ticks. Starting anew at each question would keep it from ending.
         if state.search.is_none() {
             // The history has removed something since the last search, so the rows that were checked must be checked
             // again.
@@ -54,7 +55,7 @@ impl Engine {
         rows.retain(|row| row.key.index > bottom);
         let mut next = rows.get(ROWS_PER_STEP - 1).map(|row| (top, row.key, row.wall_ms));
         // A large file that a program here overwrote left no copy on this node. That is no gap while other nodes keep
-        // the version.
+        // the version. In a cluster of one, no other node does.
         let is_alone = self.peers().is_empty();
         for row in rows.iter().filter(|row| is_alone || row.displaced_by != self.me) {
             if self.lacks_version(row)? {
@@ -73,6 +74,8 @@ impl Engine {
     /// Whether the bytes of an old version are missing on this node. Directories, symlinks and empty files have none.
     fn lacks_version(&self, row: &HistoryRow) -> Result<bool, Fatal> {
         let Body::File { content, size: 1.. } = row.body else { return Ok(false) };
+        // A service with cuts drops most of its versions on purpose, and would keep the history from ever being
+        // complete. `has_bytes` also finds them in staging or in a current file, from where a restore can take them.
         if self.index.services().has_cuts_above(&row.path) || self.has_bytes(content)? {
             return Ok(false);
         }
@@ -92,6 +95,7 @@ impl Engine {
     /// Stores the newest of the rows that have left the list of versions. The search cannot find them any more, and
     /// would call the history complete for their time.
     pub(super) fn note_pruned(&mut self, rows: &[HistoryRow]) -> Result<(), Fatal> {
+        // The rows of a service with cuts leave the list early on purpose, and say nothing about the other files.
         let rows = rows.iter().filter(|row| !self.index.services().has_cuts_above(&row.path));
         let Some(newest) = rows.map(horizon_of).max() else { return Ok(()) };
         let newest = newest.max(self.pruned_until()?);

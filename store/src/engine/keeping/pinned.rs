@@ -41,13 +41,15 @@ impl Engine {
         self.search_gap()?;
         self.backfill_tick()?;
         // The history removes no recent object until it is told whether that is pinned (`settle`). Without snapshots,
-        // none is.
+        // none is. But contents that are still wanted for a snapshot that was just deleted (`due_ms`) have to go
+        // through the steps below, which drop them and end their fetches.
         if self.index.snapshots().all().is_empty() && self.keeping.wanted.due_ms().is_none() {
             self.keeping.audit.next = None;
             self.keeping.audit.done = Some(Index::ZERO);
             return self.disk.history.settle(|_| Ok(false));
         }
-        // Nothing is to be judged or fetched, so the view of the index is not needed.
+        // No object has entered the history since the last tick (`has_recent`), and no audit or fetch is due, so the
+        // view of the index is not needed. With a recent object, this shortcut would count a pinned one as unpinned.
         if !self.disk.history.has_recent()
             && self.pins_due_ms().is_none_or(|ms| ms > self.clock.now_ms)
         {
@@ -55,7 +57,8 @@ impl Engine {
         }
         let claims = self.disk.history.claims(&self.index.reader())?;
         self.disk.history.settle(|content| claims.is_pinned(content))?;
-        // Until then the rows cannot tell whether a content is still in the folder.
+        // Until the first scan has ended, the rows cannot tell whether a content is still in the folder. It could be
+        // fetched needlessly, or be reported as lost.
         if !self.has_scanned() {
             return Ok(());
         }
@@ -97,7 +100,8 @@ impl Engine {
         if newest > self.keeping.audit.copied {
             self.keeping.audit_again();
             // It must not rely on a damaged copy, so those that exist are read first. That is done only when the last
-            // entry has created the snapshot, and not again at each start.
+            // entry has created the snapshot, and not again at each start. A snapshot is of the index before the entry
+            // that creates it, and `is_live` is false while a start replays that entry.
             if let Some(snapshot) = newest
                 && snapshot.next() == self.index.position().index
                 && self.is_live()
@@ -122,6 +126,8 @@ impl Engine {
 
     /// Does the next step of the pass over all contents of snapshots.
     fn audit_pins(&mut self, claims: &Claims) -> Result<(), Fatal> {
+        // A full queue would grow by all pins that are missing. While the existing copies are being read (`verifying`),
+        // the pass would count a damaged one as present.
         if self.keeping.wanted.queued() >= QUEUED_MAX || self.keeping.audit.verifying.is_some() {
             return Ok(());
         }
@@ -167,6 +173,8 @@ impl Engine {
         content: ContentId,
         size: u64,
     ) -> Result<Option<Lack>, Fatal> {
+        // An empty content has no bytes, and one that no snapshot needs is not worth a fetch. `secures` says that the
+        // history has it already, at its full size.
         if size == 0 || !claims.is_pinned(content)? || self.disk.history.secures(content, size) {
             return Ok(None);
         }
@@ -196,7 +204,8 @@ impl Engine {
             // The log has displaced it, but it is still on this disk, and enters the history when its file is replaced.
             Lack::Leaving
         };
-        // A content is reported as lost after two failures. Without other nodes, the first one needs no attempt.
+        // A content is reported as lost after two failures. Without other nodes, the first one needs no attempt. The
+        // other two kinds are still on this disk.
         let is_lost = matches!(lack, Lack::Missing | Lack::Deleted) && self.peers().is_empty();
         let failed = is_lost.then_some((FetchFailure::NobodyHasIt, 1));
         self.keeping.wanted.note(content, WantedContent { size, lack, spans, failed });
@@ -212,7 +221,10 @@ impl Engine {
             // Since it was queued, the content may have arrived, or its snapshot may have been deleted.
             match self.look_for_pinned(claims, content, size)? {
                 None => self.keeping.wanted.remove(content),
+                // It enters the history by itself when its file is replaced, so a fetch would be wasted.
                 Some(Lack::Leaving) => self.keeping.wanted.rest(content, None, now_ms),
+                // There is nobody to ask. An `Uncopied` content is fetched even then, since the worker finds it in the
+                // folder.
                 Some(Lack::Missing | Lack::Deleted) if is_alone => {
                     self.keeping.wanted.rest(content, Some(FetchFailure::NobodyHasIt), now_ms);
                 }
@@ -229,6 +241,7 @@ impl Engine {
     fn end_failed_fetches(&mut self) {
         for content in self.keeping.wanted.fetching() {
             let failure = self.contents.transfers.failure_of(content);
+            // A fetch that is gone without a failure was ended by another part of the engine, and nothing will arrive.
             if failure.is_some() || !self.contents.transfers.fetching.contains(&content) {
                 self.keeping.wanted.end_fetch(content);
                 self.keeping.wanted.rest(content, failure, self.clock.now_ms);
@@ -240,6 +253,8 @@ impl Engine {
     /// Moves a content from staging to the history, unless a file of the folder needs it first. Returns whether the
     /// history has it.
     pub(super) fn keep_fetched(&mut self, content: ContentId) -> Result<bool, Fatal> {
+        // A file of the log that is not placed yet (`unplaced_size`), or the repair of a corrupt one (`scrubs`),
+        // expects the content in staging. Moving it away would leave them without it.
         if self.unplaced_size(content)?.is_none() && !self.scrubs.wants(content) {
             self.retire_staged(content, self.me);
         }
@@ -258,6 +273,7 @@ impl Engine {
         &mut self,
         content: ContentId,
     ) -> Result<(), Fatal> {
+        // It was fetched for something else, which expects it in staging.
         if !self.keeping.wanted.end_fetch(content) {
             return Ok(());
         }

@@ -53,6 +53,8 @@ impl Engine {
             let known = syncs.get(&gap.index).copied();
             // An empty gap proves nothing before all contents were looked for. If there is a sync, that was so earlier.
             let is_checked = known.is_some() || gap.index <= checked;
+            // Only a snapshot with `--copy` promises durable copies. A sync before the last copy has arrived would not
+            // cover it.
             if snapshot.is_copied && gap.missing + gap.uncopied == 0 && is_checked {
                 let sync = known.unwrap_or_else(|| history.request_sync());
                 self.keeping.copy_syncs.insert(gap.index, sync);
@@ -73,6 +75,9 @@ impl Engine {
     ///
     /// A scheduled snapshot is excused if it lacks only files that were deleted here. A clean-up job that runs on all
     /// hosts leaves no copy anywhere, and would raise the alarm for every such snapshot.
+    ///
+    /// A manual snapshot is not excused: a person made it, and may rely on restoring just those files. Only `lost`
+    /// counts, since a content that is merely missing here is being fetched.
     fn is_incomplete(&self, snapshot: &NamedSnapshot, history: &HistoryStatus) -> bool {
         history.gaps.iter().any(|gap| gap.index == snapshot.index.get() && gap.lost > 0)
             && (snapshot.kind == SnapshotKind::Manual
@@ -88,7 +93,7 @@ impl Engine {
     fn checked_index(&self) -> u64 {
         let Some(done) = self.keeping.audit.done else { return 0 };
         // A displaced content that was not looked for yet, or a small file without its copy, can belong to any
-        // snapshot.
+        // snapshot. Until both are done, no snapshot may be called whole.
         if !self.keeping.wanted.unchecked.is_empty() || !self.keeping.backfill.has_packed() {
             return 0;
         }
@@ -136,5 +141,7 @@ fn fills(history: &HistoryStatus, disk: DiskSpace) -> bool {
     let lacks_bytes = history.pinnable_bytes < disk.total_bytes / LEFT_DIVISOR;
     let lacks_inodes = history.pinnable_objects < history.pinned_objects / LEFT_DIVISOR;
     let are_snapshots_large = history.pinned_bytes >= disk.total_bytes / PINNED_DIVISOR;
+    // Without `are_snapshots_large`, a disk that other files have filled would get the useless advice to delete
+    // snapshots. Inodes need no such test, since their room is measured against what snapshots take already.
     lacks_inodes || (lacks_bytes && are_snapshots_large)
 }

@@ -76,6 +76,7 @@ impl WantedContents {
     /// Forgets a content that was taken from the queue.
     pub(super) fn remove(&mut self, content: ContentId) {
         self.all.remove(&content);
+        // All has arrived, so the next failure begins with the shortest pause again.
         if self.all.is_empty() {
             self.pause_ms = 0;
         }
@@ -112,6 +113,8 @@ impl WantedContents {
     /// Tries a content again later. Only failures of the same kind in a row add up, and `None` ends the count.
     pub(super) fn rest(&mut self, content: ContentId, failure: Option<FetchFailure>, now_ms: u64) {
         if let Some(wanted) = self.all.get_mut(&content) {
+            // Otherwise an offline peer and one "nobody has it" would add up to a lost content, and raise a false
+            // alarm.
             let before = wanted.failed.filter(|(why, _)| Some(*why) == failure);
             wanted.failed =
                 failure.map(|why| (why, before.map_or(1, |(_, n)| n.saturating_add(1))));
@@ -150,6 +153,8 @@ impl WantedContents {
     /// A scheduled snapshot raises no alarm then. A clean-up job that runs on all hosts leaves no copy anywhere, and
     /// would make every such snapshot need a person.
     pub(super) fn has_lost_only_deleted(&self, index: Index) -> bool {
+        // This looks for a loss that cannot be excused: no deletion here explains it (`Missing`), two fetches in a row
+        // found no holder, and it belongs to this snapshot. One failure may be a file that was being moved on a peer.
         !self.all.values().any(|wanted| {
             wanted.lack == Lack::Missing
                 && matches!(wanted.failed, Some((FetchFailure::NobodyHasIt, 2..)))

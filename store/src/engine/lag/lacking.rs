@@ -35,7 +35,8 @@ impl Lags {
     /// searches for their files.
     pub(in crate::engine) fn review_lacking(&mut self, view: &dyn LagView) -> Result<(), Fatal> {
         if !self.is_complete {
-            // A search during the start would miss files, and is not repeated.
+            // A search during the start would miss files, and is not repeated. The folder would then count as complete,
+            // and cuts could be turned on and delete those files on all hosts.
             if !view.knows_all_lacking() {
                 return Ok(());
             }

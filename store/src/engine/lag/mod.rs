@@ -85,7 +85,8 @@ impl Lags {
         let mut former = std::mem::take(&mut self.services);
         let mut own = Vec::new();
         for Service { directory, own_since_ms } in services {
-            // The folder may lack files of a new service from entries that were not followed.
+            // The folder may lack files of a new service from entries that were not followed. Without a search, it
+            // would count as having all of them.
             self.is_complete &= former.contains_key(&directory);
             let mut service = former.remove(&directory).unwrap_or_else(|| ServiceLag {
                 began_index: now.index,
@@ -94,7 +95,8 @@ impl Lags {
             });
             let is_own = own_since_ms.is_some();
             if std::mem::replace(&mut service.is_own, is_own) != is_own {
-                // A writer and a standby measure different things, so nothing of the former role may linger.
+                // A writer and a standby measure different things, so nothing of the former role may linger: rows that
+                // were unsent in an earlier turn would give the next one a false lag.
                 service.unsent = Oldest::default();
                 service.verdict = LagVerdict::default();
             }

@@ -25,8 +25,11 @@ impl Lags {
                 // The verdict is reset, because a problem ends only well below the limit, and would live on here.
                 service.verdict = LagVerdict::default();
             } else {
+                // A standby also lacks what the writer has not sent, and its own timeline knows only when entries came.
+                // So the writer's report corrects its lag, or it would seem smaller than what a failover loses.
                 let lag_ms = writer.map_or(own.lag_ms, |writer| own.behind_ms(writer));
-                // The manual promises a shorter lag for a writer that sends patches.
+                // The manual promises a shorter lag for a writer that sends patches. Only the writer takes cuts, so
+                // only it can tell; a standby keeps the longer limit.
                 let has_promise = service.is_own && view.sends_patches(directory);
                 let limit_ms = if has_promise { PROMISED_LAG_MS } else { LONG_LAG_MS };
                 // Cuts that succeed but are too rare for the size of their files are a steady problem, even just after
@@ -51,6 +54,8 @@ impl ServiceLag {
         view: &dyn LagView,
     ) -> ServiceProgress {
         let now = view.now();
+        // Until then the set is not cleaned either, so its oldest file may be placed already, and would give a false
+        // lag.
         let lacking = if is_complete { self.lacking.first() } else { None };
         // The folder shows all entries before the oldest one that it lacks.
         let shown_index = lacking.map_or(now.index, |(index, _)| index.saturating_sub(1));

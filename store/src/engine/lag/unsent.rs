@@ -37,7 +37,8 @@ impl Lags {
         };
         let now_ms = view.now().ms;
         let is_known = self.services.values().any(|service| service.unsent.contains(id));
-        // A row outside this writer's services is not measured.
+        // A row that is counted already keeps its time, and needs no search for its paths. One outside this writer's
+        // services is not measured.
         if !is_known && !self.count_as_unsent(id, now_ms, view)? {
             return Ok(false);
         }
@@ -53,7 +54,9 @@ impl Lags {
                 return Ok(false);
             }
         };
-        // A version keeps the time at which it was first seen on its way, because it lacks the changes since then.
+        // A version keeps the time at which it was first seen on its way, because it lacks the changes since then. A
+        // later time would hide those from the lag. But another snapshot is a newer version, and with the former time
+        // the lag would seem too large after its commit.
         if self.reads.get(&id).is_none_or(|read| read.snapshot != snapshot) {
             self.reads.insert(id, VersionRead { snapshot, at_ms: now_ms });
         }

@@ -30,11 +30,13 @@ use crate::placed::{LocalId, Placed, Seen};
 impl Engine {
     /// Whether all existing files of the folder have been compared with the log.
     pub(in crate::engine) fn has_adopted(&self) -> bool {
+        // Large files are still being hashed. Other parts have files hashed too, which counts only during an adoption.
         let reading = self.lifecycle.adoption.is_some() && !self.lifecycle.reading.is_empty();
         // Newer files are edits, and one that is written all the time would never let the adoption end.
         let is_looked_at =
             self.has_scanned() && self.pending.looks().all(|(_, look)| !look.delays_adoption);
         // Files are passed over while an ignore file is being fetched, and are found by a walk afterwards.
+        // If the adoption ended before any of this, an outdated file that is compared later would be sent as an edit.
         is_looked_at && !reading && !self.misses_rules() && !self.sightings.ignoring.is_walk_owed()
     }
 
@@ -43,6 +45,7 @@ impl Engine {
     pub(super) fn conclude_adoption(&mut self) -> Result<bool, Fatal> {
         if self.lifecycle.adoption.is_none()
             || !self.has_adopted()
+            // Files wait for an operator to merge or discard them. Without the adoption they would be sent unasked.
             || self.awaits_adoption_decision()
         {
             return Ok(false);
@@ -161,6 +164,7 @@ impl Engine {
         let place = Place { parent: self.file_of(row.parent)?, name: row.name.clone() };
         let Some(there) = self.unclaimed_at(&place)? else { return Ok(false) };
         let body = self.index.record(there)?.map(|record| record.body);
+        // With another size it cannot be that version, and hashing it first would only read it twice.
         Ok(matches!(body, Some(Body::File { size, .. }) if size == seen.stat.size))
     }
 
@@ -201,6 +205,7 @@ impl Engine {
         }
         // Only a file that was read for the adoption, and whose bytes the log has nowhere, has to be transferred.
         let seen = row.seen.clone().map(|seen| Seen { body: Some(body.clone()), ..seen });
+        // One that `recognise` finds outdated is replaced or removed, so other nodes need not copy it either.
         Ok(self.may_be_known(id, row)?
             && !self.is_content_known(body)?
             && self.recognise(id, &Placed { seen, ..row.clone() })?.is_none())
@@ -227,6 +232,8 @@ impl Engine {
     fn unclaimed_at(&self, place: &Place) -> Result<Option<FileId>, Fatal> {
         let Some(parent) = place.parent else { return Ok(None) };
         let Some(there) = self.index.lookup(parent, &place.name)? else { return Ok(None) };
+        // Only one row can stand for a file. If another does, the file has been moved on this disk, and what has its
+        // name is another one.
         Ok(self.row_of(there)?.is_none().then_some(there))
     }
 

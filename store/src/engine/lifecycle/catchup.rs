@@ -60,6 +60,8 @@ impl StateTransfer {
     /// Notes the request of a peer until its turn comes. The request of a new peer is dropped while [`SERVED_MAX`]
     /// others are being served, since each of them keeps a snapshot of the index and a part of the log.
     fn request(&mut self, from: NodeId, request: PageRequest, now_ms: u64) {
+        // A peer that has its last page does not count, or it would keep others waiting until it is dropped as idle. A
+        // peer that is being served is never turned away, or no transfer would end once the limit is reached.
         if self.senders.values().filter(|sender| !sender.is_sent).count() >= SERVED_MAX
             && !self.senders.contains_key(&from)
         {
@@ -73,6 +75,7 @@ impl StateTransfer {
 
     /// Whether a peer waits for a page that may be sent before the next tick.
     fn has_pages_to_send(&self) -> bool {
+        // Without the limit, pages would take the engine's time and the connection from the entries of the log.
         self.sent_pages < PAGES_PER_TICK_MAX
             && self.senders.values().any(|sender| sender.request.is_some())
     }

@@ -42,6 +42,8 @@ impl Engine {
         // Only a checkpoint ends an open power outage.
         let changed = self.lifecycle.bytes_since_checkpoint > 0 || self.lifecycle.outage.is_some();
         // On a full disk a checkpoint would write before it frees anything.
+        // While the start replays the log (not `is_live`), it is not known which files are still to be placed, so the
+        // floor could pass files that the disk lacks.
         let is_able = self.is_live() && !self.waits_for_space();
         self.lifecycle.checkpoint.running.is_none() && is_able && changed
     }
@@ -53,6 +55,7 @@ impl Engine {
     }
 
     pub(in crate::engine) fn checkpoint_tick(&mut self) -> Result<(), Fatal> {
+        // `drains_spool` is true while it is being emptied in steps, so that edits do not wait for that.
         // The spool has small contents that wait to be placed. A checkpoint would write them to staging all at once.
         if !self.wants_checkpoint() || self.drains_spool() {
             return Ok(());
@@ -142,6 +145,8 @@ impl Engine {
     /// would not be applied again after a power outage, and a power outage of all nodes would lose their bytes. Returns
     /// the position up to which all is synced now; `None` after a failure.
     fn catch_up_sync(&mut self, position: LogPosition) -> Result<Option<LogPosition>, Fatal> {
+        // No entry came during the sync. What was placed meanwhile is of entries after `placed`, which stay above the
+        // floor.
         if self.index.position() == position {
             return Ok(Some(position));
         }
@@ -178,6 +183,7 @@ impl Engine {
         }
         // Many files came during the sync, and edits would wait while this thread synced them. The rounds are limited,
         // or a checkpoint would never end under steady load.
+        // Without a new entry no further sync is needed, however many files were placed (see `catch_up_sync`).
         if self.index.position() != position && !self.lifecycle.unsynced.is_few() {
             // The file system was synced a moment ago, so another sync of all is quicker than one for each file.
             if synced.whole {
@@ -272,6 +278,8 @@ impl Engine {
 
     /// Makes a checkpoint that marks the stop as clean; false if that is not possible.
     fn last_checkpoint(&mut self) -> Result<bool, Fatal> {
+        // During the replay the floor could pass files that are not placed, and on a full disk the index cannot be
+        // written.
         if !self.is_live() || self.is_short_of_space() {
             return Ok(false);
         }

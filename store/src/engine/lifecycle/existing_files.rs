@@ -31,6 +31,8 @@ impl Engine {
 
     /// Whether the folder must stay as it is, because an operator must decide or may have to.
     pub(in crate::engine) fn awaits_adoption_decision(&self) -> bool {
+        // Until all files are compared (`has_adopted`), one that differs may still be found. The count is of those that
+        // were found. In both cases, going on would send them or make conflict copies of them unasked.
         self.existing_files_policy() == ExistingFilesPolicy::Ask
             && (!self.has_adopted() || self.pending.awaiting_operator_count() > 0)
     }
@@ -43,6 +45,7 @@ impl Engine {
             ExistingFilesPolicy::Ask if !self.awaits_adoption_decision() => {
                 log::info!("event=folder_adopted differing=0");
             }
+            // Any earlier, the files that are not compared yet would be sent instead of discarded.
             ExistingFilesPolicy::Discard if self.has_adopted() => {}
             _ => return,
         }

@@ -67,6 +67,7 @@ impl Engine {
     fn finish_quarantining(&mut self, name: &Name, stat: &Stat) -> Result<bool, Fatal> {
         let Some(id) = self.tables()?.of_inode(stat.ino)? else { return Ok(false) };
         let Some(row) = self.row(id)?.filter(Placed::is_displaced) else { return Ok(false) };
+        // Inode numbers are reused. Under the row of another file, this one would be compared with the wrong base.
         Ok(row.seen.is_some_and(|seen| seen.stat.same_inode(stat))
             && self.disk.staging.rename_no_replace(name, &self.disk.quarantine, &row.name).is_ok())
     }
@@ -100,6 +101,8 @@ impl Engine {
             // Its hash is the one in its name: the file was made from the log and never placed.
             return self.remove_staged(name, content, stat.size);
         }
+        // `adopts_former`: the folder was this node's own, and its rows are lost. A `k.` file is from the log in any
+        // case, and in quarantine it could return to the folder as an edit.
         if self.adopts_former() && !name.as_bytes().starts_with(b"k.") {
             // The folder is adopted without its rows, so the file's origin is unknown. Once the log is applied, its
             // content can be compared with known versions.
@@ -128,6 +131,8 @@ impl Engine {
         let is_emptied =
             self.lifecycle.outage.is_some() && stat.kind == Kind::File && stat.size == 0;
         // Without a base it is no edit of a file, if the daemon may have written it or the log has its bytes.
+        // From quarantine it would enter the folder as a new file. With a base, known bytes may be a user's return to
+        // an old version.
         let is_stray_copy = base.is_none() && (is_ours || is_known);
         if expected || is_emptied || is_stray_copy {
             // With a known body it goes to the history.

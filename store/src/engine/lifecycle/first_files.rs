@@ -40,6 +40,7 @@ impl Engine {
     /// Ends the notes when all first files are in the log. An old file that turns up later was moved in by a user.
     pub(in crate::engine) fn end_first_files(&mut self) -> Result<(), Fatal> {
         // A first file may still wait in the outbox, for its transfer, for the scan, or for an operator's decision.
+        // Sent after the end, it would have no note, and an undo would delete it.
         if self.lifecycle.first_files_before.is_some()
             && self.pending.queued_count() == 0
             && !self.pending.has_offers()

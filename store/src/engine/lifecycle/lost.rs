@@ -64,6 +64,8 @@ fn set_aside_by_steps(
     if has(&lost, KEPT)? && !has(&lost, MOVING)? && !former.iter().any(is_journal) {
         // These files are from a start that did not come to an engine, which begins with a journal. They must not
         // replace the state that is kept.
+        // With `MOVING` there, the journals may have been moved already, and the index that is left belongs to them.
+        // Without `KEPT` there is nothing that they could replace.
         return former.iter().try_for_each(|name| root.unlink(name));
     }
     // With `MOVING` there, an earlier call was interrupted and has to be completed.

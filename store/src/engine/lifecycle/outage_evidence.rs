@@ -98,6 +98,9 @@ impl Engine {
         // Only versions up to `over`, the last entry before the outage, can have been on this disk. A later one may have
         // the time of a user's write by chance.
         let over = self.outage_over()?.unwrap_or(Index::MAX);
+        // An outage may have left the base, which this disk had in any case, the current version, one between them, or
+        // the file that had the name before. If one of these were missed, its bytes would count as new, and be sent
+        // over the current version.
         let has_old_time = base.is_some_and(|view| view.attributes.mtime == mtime)
             || self
                 .index
@@ -121,6 +124,8 @@ impl Engine {
     fn is_former_occupant(&self, seen: &Seen) -> Result<bool, Fatal> {
         // All empty files have the same content, so it identifies none of them.
         let Some(Body::File { content, size: 1.. }) = seen.body else { return Ok(false) };
+        // Steps up to `since` are synced, so the outage cannot have undone them. A file that equals one of those is a
+        // user's copy, and must not be replaced.
         let Some(OutageSpan { since, over, .. }) = self.lifecycle.outage_span else {
             return Ok(false);
         };
@@ -148,6 +153,8 @@ impl Engine {
         agreed: Option<&Agreed>,
     ) -> Result<Placement, Fatal> {
         let both = row.base.as_ref().zip(agreed);
+        // A base with an older version, or with another name or other attributes, shows only that an earlier placing
+        // was done. With `Survived` a late change time counts as a user's, so a half-done placing would be sent.
         let is_current = both.is_some_and(|(base, agreed)| {
             base.version == agreed.version && base.view == agreed.view
         });

@@ -55,6 +55,8 @@ impl OutageSpan {
             && stat.ctime == stat.mtime
             && stat.btime != Time::default();
         let arrived = if has_new_entries { stat.btime } else { stat.ctime };
+        // An inode that was made, or got its name, after the daemon's run is a user's, even with the name and time of
+        // an old version (`cp -p`). As a state of the log it would be replaced or removed.
         !self.times.is_born_later(stat.btime) && self.times.may_be_daemons(arrived, placement)
     }
 }
@@ -96,6 +98,7 @@ impl Engine {
         };
         let agreed = self.agreed(file)?.map(|agreed| agreed.view);
         let has_newer_body = agreed.as_ref().is_some_and(|agreed| agreed.body != view.body);
+        // With an equal body the file itself has the bytes, and only its name or attributes have to be restored.
         if has_newer_body && self.is_only_copy_lost(file)? {
             // No node has the bytes that would replace this file, so it stays and counts as the next version.
             return Ok(());
@@ -116,6 +119,7 @@ impl Engine {
         self.lifecycle.suspects.insert(file);
         self.lifecycle.recovered += u64::from(is_outdated);
         self.inbound.unplaced.insert(file);
+        // An ignore file that equals the log's stays, and so do its rules.
         if is_outdated && is_ignore_file(&row.name) {
             // The ignore file is about to be replaced or removed. The files that it ignores must not be sent because of
             // that.
@@ -154,6 +158,8 @@ impl Engine {
             return Ok(None);
         }
         if let Some(base) = &row.base {
+            // The entry is what its row says, so the usual comparison handles it. Another place may be an undone
+            // rename, and another kind or time an undone replacement; unmatched, they would be sent as a user's.
             let is_as_base = base.view.place == self.place_of(row)?
                 && seen.has_kind_of(&base.view.body)
                 && seen.attributes().mtime == base.view.attributes.mtime;
@@ -174,6 +180,7 @@ impl Engine {
         let Some(parent) = self.file_of(row.parent)? else { return Ok(None) };
         // The usual case: the directory of the row had this file under this name.
         let mut states = self.states_at(span, parent, &row.name)?;
+        // Any directory of the log would explain a directory, so those are told apart by their entries below.
         if !row.is_seen_directory()
             && let Some(state) = self.explaining(&states, seen)?
         {
@@ -247,6 +254,8 @@ impl Engine {
         }
         let place = self.place_of(&row)?;
         let mut best = None;
+        // A directory fits if it had one of the entries (`known`), if the log has it here, or if there is no entry that
+        // could tell. Without any of these three, such a leftover would be sent as a new directory.
         for state in states.into_iter().rev().take(HOLDERS_MAX) {
             let mut known = 0_usize;
             for (name, seen) in &entries {

@@ -23,6 +23,8 @@ impl Engine {
     /// Gives an evicted directory its row again after an outage, and returns whether the name is that of one. It would
     /// return to the folder as a user's otherwise, and its entries would count as deleted.
     pub(super) fn reclaim_evicted(&mut self, name: &Name) -> Result<bool, Fatal> {
+        // The name in quarantine tells which file of the log the entry was. Only an outage loses rows; a kill leaves
+        // the journal whole.
         let (Some(_), Some(file)) = (&self.lifecycle.outage, former_file(name)) else {
             return Ok(false);
         };
@@ -34,7 +36,9 @@ impl Engine {
         // The row is from before the move. Moving that row keeps the rows below it.
         if let Some(id) = self.tables()?.of_inode(stat.ino)?
             && let Some(row) = self.row(id)?
+            // A row without a base does not stand for a directory of the log, so it would be sent as a new one.
             && row.base.is_some()
+            // Inode numbers are reused, so the row may be that of another entry, which would lose it.
             && row.seen.as_ref().is_some_and(|seen| seen.stat.same_inode(&stat))
         {
             return self.set_aside(id, row, name.clone()).map(|()| true);
@@ -66,6 +70,7 @@ impl Engine {
         let mut after = None;
         while let Some(page) = self.next_children(LocalId::QUARANTINE, &mut after)? {
             for (name, id) in page {
+                // After a failed look the row stays: the entry may be there, with the only copy of an edit.
                 if self.disk.quarantine.look(&name) == Found::Absent {
                     // The scan recognises them by their inodes.
                     self.note_unfound(id)?;
@@ -103,12 +108,14 @@ impl Engine {
         let span = OutageSpan { since: Index::ZERO, ..span };
         let mut states = self.versions_in(span, &HistoryFilter::File(file))?;
         // The current version counts too, unless it was made after the outage.
+        // Then it was never on this disk, and a user's write that has its time by chance would be dropped as torn.
         if self.index.record(file)?.is_some_and(|record| record.made() <= span.over) {
             states.extend(self.present_state(Some(file))?);
         }
         // Empty or known bytes from before the outage hold nothing that could be lost.
         let is_known =
             now.size == 0 || states.iter().any(|state| Some(&state.body) == seen.body.as_ref());
+        // With a later modification time, a user has emptied the file or put an old version back, and that is an edit.
         let has_nothing_new = is_known && span.times.may_be_daemons(now.mtime, Placement::Unknown);
         // Other bytes are a torn version if they have its time, and are no longer than it.
         Ok(has_nothing_new || states.iter().any(|state| state.explains(&seen)))

@@ -108,12 +108,16 @@ impl Engine {
         for id in self.tables()?.ids()? {
             let Some(base) = self.row(id)?.and_then(|row| row.base) else { continue };
             // The log may have deleted such a file. Torn, it would come back as an edit.
+            // A version up to `floor` is synced. One after `over` was placed after the outage, so a change of it is a
+            // user's, which suspicion could undo.
             let is_young = base.version.counters().any(|(_, made)| floor < made && made <= over);
             // A superseded base has no entry that would tell its age.
             if is_young || base.is_superseded() {
                 self.mark_suspect(base.id)?;
             } else if self.index.record(base.id)?.is_none() {
                 // Its own bytes were synced, but the disk may have a later version.
+                // The log has deleted the file, so the loop below misses it. That version would bring it back as an
+                // edit.
                 self.lifecycle.suspects.insert(base.id);
             }
         }
@@ -174,6 +178,7 @@ impl Engine {
             seen.body = None;
         }
         if row.state() == RowState::Evicted {
+            // The file is in quarantine until its name is free.
             // It is moved before it is read, and that must not pass for a user's change.
             row.base = row.base.map(|base| Base::superseded(id, base.view));
         }
@@ -196,6 +201,8 @@ impl Engine {
         let Some(file) = file else { return Ok(None) };
         // Without a sound copy there is nothing to restore. A database that this host writes is recovered by SQLite, and
         // may have commits that the log lacks.
+        // Restoring the log's version would discard them. A database that is no suspect is left to the test for emptied
+        // files below.
         if self.is_only_copy_lost(file)?
             || (self.lifecycle.suspects.contains(&file) && self.is_own_database(row))
         {
@@ -210,6 +217,7 @@ impl Engine {
         let (Some(outage), Some(seen)) = (self.lifecycle.outage_time, &row.seen) else {
             return Ok(None);
         };
+        // A file that was emptied after the outage was detected is a user's work, and must not be filled again.
         if seen.stat.kind != Kind::File || seen.stat.size > 0 || seen.stat.ctime >= outage {
             return Ok(None);
         }
@@ -221,6 +229,8 @@ impl Engine {
     /// Whether a power outage destroyed the only copy of a file, on the only node. Then the damaged file counts as its
     /// next version.
     pub(super) fn is_only_copy_lost(&self, file: FileId) -> Result<bool, Fatal> {
+        // Without an outage, missing bytes are not its damage. With other members, one of them may have a sound copy,
+        // which the damaged file would replace.
         if self.lifecycle.outage.is_none() || !self.peers().is_empty() {
             return Ok(false);
         }
@@ -228,6 +238,9 @@ impl Engine {
         else {
             return Ok(false);
         };
+        // The version can still be placed if it needs no bytes, or they are among the small contents that came with the
+        // log (`incoming`), in staging or in the history. A failed look counts as a copy, so that an error does not
+        // give up a sound version.
         let is_at_hand = size == 0
             || self.inbound.incoming.has(file, content)
             || self.look_in_staging(content).may_exist()
@@ -244,6 +257,7 @@ impl Engine {
         let Some(parent) = self.file_of(row.parent)? else { return Ok(None) };
         let Some(file) = self.index.lookup(parent, &row.name)? else { return Ok(None) };
         let fits = match (seen.stat.kind, self.index.record(file)?.map(|record| record.body)) {
+            // Whether it is damage or an edit is decided afterwards, by its times.
             (Kind::File, _) => true,
             // A symlink that was made after the outage was noticed is a user's.
             (Kind::Symlink, Some(Body::Symlink { .. })) => was_there(&seen.stat, outage.time),
@@ -266,6 +280,8 @@ impl Engine {
                 self.lifecycle.suspects.remove(&id);
             }
         }
+        // A place that no walk has reached may have leftovers that are no suspects yet. Once the outage is closed, they
+        // would be sent as a user's files.
         Ok(self.has_scanned_all()? && self.lifecycle.suspects.is_empty())
     }
 
@@ -293,6 +309,7 @@ impl Engine {
         }
         let Some(record) = self.index.record(id)? else { return Ok(false) };
         let Some(parent) = self.row_of(record.parent)? else { return Ok(false) };
+        // That may be the file itself, whose row the outage has lost. If it were no suspect, its damage would be sent.
         Ok(self.row_at(parent, &record.name)?.is_some_and(|(_, row)| row.base.is_none()))
     }
 
@@ -307,6 +324,7 @@ impl Engine {
         let agreed = self.agreed(file)?.map(|agreed| agreed.view);
         let is_intact = agreed.is_some() && self.actual(&row)?.known() == agreed;
         self.lifecycle.recovered += u64::from(!is_intact);
+        // The entry is missing (it has no `seen`), and the log has renamed it since the last checkpoint.
         if row.seen.is_none() && self.is_renamed_since_floor(file)? {
             // The outage may have undone the rename, and left it where the scan could not look. The rows below it are
             // dropped, or their files would count as deleted.

@@ -56,9 +56,12 @@ impl Engine {
         }
         let both = self.actual(row)?.known().zip(row.base.as_ref());
         let may_differ = both.is_none_or(|(actual, base)| actual != base.view);
+        // A difference may be damage, which must not be sent. If the log has deleted the file, comparing an equal row
+        // would already decide on its removal and end the suspicion of a directory, before the scan has seen all.
         let waits = may_differ || !self.is_logged(row)?;
         if waits {
             // The look has no deadline: `judge_after_outage` takes the row up.
+            // `delays_adoption` keeps an adoption of existing files from ending before this row is compared.
             self.pending.await_look(id, Look { delays_adoption: true, ..Look::until(u64::MAX) });
         }
         Ok(waits)
@@ -98,6 +101,8 @@ impl Engine {
         // The files of rows that are gone become free for the entries that were found.
         for &(_, id) in &rows {
             if let Some(row) = self.row(id)?
+                // A suspect directory is looked for even if the scan has not reported it missing. Only a sure absence
+                // counts: after a failed look the entry may still be there.
                 && (self.pending.is_missing(id) || self.is_suspect_directory(&row))
                 && self.look_for(&row) == Found::Absent
             {
@@ -135,6 +140,8 @@ impl Engine {
             self.sightings.after_loss = Walk::Asked;
             self.ask_rescan(LocalId::ROOT)?;
         }
+        // That walk has to be over, and so has any other walk of the folder that is under way (`is_walking`). If the
+        // outage were closed before, the leftovers that they find would be sent as a user's files.
         Ok(!is_hindered
             && self.sightings.after_loss == Walk::Done
             && !self.deletions.held.is_walking())

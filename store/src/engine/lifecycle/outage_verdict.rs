@@ -68,6 +68,8 @@ impl OutageTimes {
         placement: Placement,
     ) -> bool {
         // The daemon had finished with the file, and it has changed since the last sign of the daemon.
+        // If the placing may not have survived, a later change time can be the daemon's own, from a step whose journal
+        // write was lost. The file would be sent although it may be torn.
         let is_touched = placement == Placement::Survived && changed > self.last_write;
         match difference {
             // An outage makes up no modification time, so a program wrote these bytes.
@@ -96,6 +98,8 @@ impl OutageTimes {
         };
         // Unless the row survived, the journal may have lost writes, and the daemon may have worked on after `last_write`.
         let is_after_daemon = is_late && placement == Placement::Survived;
+        // The change is a user's, and must not be undone, if it came after the outage was detected, after the reboot,
+        // or after the daemon had finished with the file. The first is the only bound that every outage has.
         changed < self.latest() && !self.is_after_reboot(changed) && !is_after_daemon
     }
 
@@ -108,9 +112,12 @@ impl OutageTimes {
 
     /// Whether a file was made, or written, when the outage was over. It is a user's even if a version has the same time.
     pub(super) fn is_written_since(self, stat: &Stat) -> bool {
+        // The reboot comes before the detection, so it also covers what a user did before the daemon started. After a
+        // mere remount there is only the detection.
         let is_since = |time| time > self.latest() || self.is_after_reboot(time);
         // A write sets both times alike. A rename or a `chmod` moves only the change time, and leaves torn bytes torn.
         let was_last_written = stat.mtime == stat.ctime;
+        // The birth time shows a new file, as from an editor or `cp -p`, and the other two a write in place.
         is_since(stat.btime) || (was_last_written && is_since(stat.ctime))
     }
 
@@ -131,6 +138,8 @@ impl OutageTimes {
 
     /// Whether the host has booted since the outage, and a time is after that.
     fn is_after_reboot(self, time: Time) -> bool {
+        // A boot before the last journal write is the one under which the daemon ran. All its own changes are later
+        // than that, so torn files would pass for a user's.
         self.boot.is_some_and(|boot| self.last_write < boot && boot <= time)
     }
 }

@@ -23,6 +23,7 @@ impl Engine {
         outcomes: &[Outcome],
         touched: &[Touched],
     ) {
+        // Only an outage loses the journal's note of a proposal. After a kill that note gives the rows their bases.
         if self.lifecycle.outage.is_none() {
             return;
         }
@@ -72,6 +73,8 @@ impl Engine {
             Some(base) if base.view.body == body => None,
             Some(base) => Some(base.id),
             // A file of an adopted folder may be much older than that version.
+            // With this base, its old bytes would replace that version on all nodes. `is_old`: it has not changed since
+            // the adoption began.
             None if self.adopts_former()
                 && row.seen.as_ref().is_some_and(|seen| self.is_old(seen)) =>
             {
@@ -89,6 +92,8 @@ impl Engine {
         let last_change = agreed.version.counters().max_by_key(|(_, made)| *made);
         let is_current = last_change == Some((self.me, *index));
         let has_base_already = row.base.as_ref().is_some_and(|base| base.version == agreed.version);
+        // With the newest base, this file would overwrite that change without a conflict copy. A row that has the
+        // version already has forgotten nothing.
         if !is_current || has_base_already {
             return Ok(());
         }

@@ -34,6 +34,7 @@ impl Engine {
     /// before.
     pub(in crate::engine) fn begin_racy(&mut self) -> Result<(), Fatal> {
         self.load_explained()?;
+        // A noted turn means that this host took the cuts of a service as its writer.
         let secs = if noted_turns::all(&self.index)?.is_empty() {
             MARGIN_SECS
         } else {

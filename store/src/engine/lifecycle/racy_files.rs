@@ -56,6 +56,8 @@ impl RacyFiles {
     /// Whether a file must be read again. One whose row has no body is about to be read anyway.
     pub(in crate::engine) fn has(&self, id: LocalId, seen: &Seen) -> bool {
         let changed_late = self.since.is_some_and(|since| seen.stat.ctime >= since);
+        // Only a regular file can get other bytes in place. One that is `done` was read by this run or is known to be
+        // unwritten, and reading it again could send corruption as an edit.
         changed_late
             && seen.stat.kind == Kind::File
             && seen.body.is_some()
@@ -65,6 +67,7 @@ impl RacyFiles {
     /// This run has written a file, which has this `stat` now. A node that catches up would otherwise read back all that
     /// it places ahead of its first scan.
     pub(in crate::engine) fn was_placed(&mut self, id: LocalId, stat: &Stat) {
+        // Otherwise a user's write right after the placing could hide behind the same times, so the scan reads it.
         if shows_next_write(stat) {
             self.was_read(id);
         }

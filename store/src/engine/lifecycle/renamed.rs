@@ -41,6 +41,7 @@ impl Engine {
     /// Whether the folder has a file of the log where it went after it left `former`. Then a user made what is at
     /// `former` now. If other files had that new path too, the folder may have one of those.
     fn shows_move_of(&self, id: FileId, former: &RelPath, found: &Stat) -> Result<bool, Fatal> {
+        // A file that the log has deleted, or still has at `former`, has made no move that the folder could show.
         let Some(now) = self.index.path_of(id)?.filter(|now| now != former) else {
             return Ok(false);
         };
@@ -100,6 +101,8 @@ impl Engine {
         // Only what is certainly there may turn a known content into an edit, which would be sent.
         let Found::Present(stat) = self.disk.folder.look(&path) else { return Ok(None) };
         let adoption = self.lifecycle.adoption.as_ref();
+        // A file that the adoption itself has fetched does not show that the folder had seen the move. If it counted,
+        // the old name would pass for a user's copy, and be sent.
         Ok(adoption.is_some_and(|adoption| adoption.was_there(&stat)).then_some(stat))
     }
 }

@@ -80,6 +80,7 @@ impl Engine {
         }
         // A new node takes the mode of the folder itself from the others. A folder that was this node's before, founds
         // the cluster, or is merged with it, has the mode that its admin gave it.
+        // Taking over a stricter mode could lock its users out.
         let is_new = standing == Standing::First
             && !owner.former
             && options.existing_files != ExistingFilesPolicy::Merge;
@@ -212,6 +213,7 @@ impl Engine {
         self.load_folder_mode()?;
         self.load_filling()?;
         // The index has entries, but the directory of old versions had to be made anew.
+        // On a new node it is made anew too, and nothing was lost.
         if self.disk.state.has_new_history() && self.index.position().index.get() > 0 {
             log::warn!(
                 "event=history_lost action=\"fetching the old versions from the other hosts\""
@@ -285,6 +287,8 @@ impl Engine {
         // The placing gave the file a new change time. The row takes it only if the file is as it was placed: otherwise
         // it would hide what a user has changed since.
         let read = self.read_attributes(row.parent, &row.name, &stat, Some(&seen));
+        // Size and modification time show a write. A change of extended attributes moves only the change time, so they
+        // are compared themselves.
         if stat.same_content_hint(&seen.stat)
             && read.is_ok_and(|read| read.attached.xattrs == seen.xattrs)
         {
@@ -333,6 +337,8 @@ impl Engine {
         top: &RelPath,
         complete: bool,
     ) -> Result<(), Fatal> {
+        // A walk of one directory says nothing about the rest. And while the log is being replayed (not `is_live`), the
+        // end of the start would have the disk compared with an outdated tree.
         if !top.is_root() || !self.is_live() {
             return Ok(());
         }

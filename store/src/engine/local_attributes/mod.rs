@@ -143,11 +143,14 @@ impl Search {
     /// When a walk has to find the files for which there was no room among the examples.
     fn next_walk_ms(&self) -> Option<u64> {
         let pause_ms = WALK_PAUSE_FACTOR * self.walk_ticks * crate::engine::clock::TICK_MS;
+        // A former writer's directory has the new writer's files, so a walk would not find what was dropped.
         (self.is_writer && self.examples.are_exhausted()).then_some(self.walked_ms + pause_ms)
     }
 
     /// When the examples are checked. Only a change can take an attribute away, and a former writer's examples stay.
     fn next_review_ms(&self) -> Option<u64> {
+        // A review there would find the attributes gone, and erase the record of their loss. Without examples there is
+        // nothing to check, and the engine need not wake.
         (self.is_writer && self.is_changed && !self.examples.is_empty()).then_some(self.review_ms)
     }
 
@@ -158,6 +161,7 @@ impl Search {
             self.examples.review(|path| view.look_at(path))?;
         }
         // A walk that is under way is finished first.
+        // Starting anew would discard its progress, and in a busy service it might never end.
         if self.unwalked.is_empty() && self.next_walk_ms().is_some_and(|due_ms| due_ms <= now_ms) {
             self.walk_all();
         }
@@ -172,6 +176,8 @@ impl Search {
     /// Whether the log should get the finding. `logged` is what it has as the writer's.
     fn has_news(&self, logged: Option<&AttributeFinding>) -> bool {
         let finding = self.examples.finding();
+        // During a walk, or while one is owed for exhausted examples, a name may be missing although files still have
+        // it. Taking it out of the log then would let a move drop it without a warning.
         let is_complete = self.unwalked.is_empty() && !self.examples.are_exhausted();
         match finding {
             // The admin may have cleared what was reported, so a former writer adds only what the log never had.

@@ -56,6 +56,7 @@ impl LostTurns {
             // A turn that was sent in the end is not lost. A host that takes over another node's state learns of that
             // report and of the next turn at once.
             let mut turns = services.at(directory).into_iter().flat_map(|record| &record.turns);
+            // A record of either would keep files on the disk, and offer lost writes that do not exist.
             has_other_writer && !turns.any(|turn| turn.token == *token && turn.is_sent)
         });
         lost

@@ -103,8 +103,11 @@ impl DirectoryListing {
         let mut entries = Vec::new();
         for (position, ListedEntry { mut entry, file }) in self.entries.into_iter().enumerate() {
             // A file without a body differs from the log's version, so this is its only copy.
+            // A busy one is kept although it has a body, for the reasons at `BUSY_SECS`.
             if let Some(stat) = file
                 && (entry.body.is_none() || stat.mtime.secs >= busy_since)
+                // `split` fails only for the top of the folder, which is no file. If the directory cannot be opened,
+                // the entry stays in the list without a kept file.
                 && let Some((above, name)) = entry.path.split()
                 && let Ok(dir) = folder.dir(&above)
             {
@@ -146,6 +149,8 @@ fn link_body(folder: &Folder, path: &RelPath) -> Option<Body> {
 /// Whether a file is an SQLite database, or its log or journal. These are copied, because the daemon neither rolls back
 /// nor updates a database that has a second name.
 fn is_of_database(dir: &Dir, name: &Name) -> bool {
+    // The first test is for the database, the second for a file beside it. In doubt a file is linked, which takes no
+    // space.
     dir.database(name).surely_exists() || dir.database_beside(name).surely_exists()
 }
 

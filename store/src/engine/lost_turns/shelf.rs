@@ -83,6 +83,7 @@ impl TurnShelf {
         turn: &LostTurn,
     ) -> Result<(), Box<dyn Error>> {
         let mut former = self.turns()?;
+        // The limit is for each service, so that one that fails often does not push out the records of others.
         former.retain(|old| old.directory == turn.directory);
         // This makes room for one more record, and clears what a crash has left of this one.
         for old in former.iter().rev().skip(TURNS_MAX - 1).chain([turn]) {
@@ -108,6 +109,8 @@ impl TurnShelf {
     pub(in crate::engine) fn expire(&self, wall_ms: u64) -> Result<(), FolderError> {
         for name in names(&self.0)? {
             let is_old = |turn: LostTurn| wall_ms.saturating_sub(turn.recorded_ms) >= UNREPORTED_MS;
+            // A record is written in one step on this thread, so an incomplete one was left by a crash and will never
+            // be finished. One that cannot be read ends the search instead: it may be the only copy of lost writes.
             if self.turn(&name)?.is_none_or(is_old) {
                 remove_tree(&self.0, &name, 1)?;
             }

@@ -69,8 +69,13 @@ impl Engine {
             if is_taken_along && tie != Tie::Need {
                 continue;
             }
+            // What an offered file needs is taken along, and so is what that needs in turn. A mere rule of order passes
+            // nothing on.
             let is_offered = matches!(item, PendingItem::Row(id) if self.pending.is_offered(id));
             for next in awaited {
+                // A wait with a time limit counts: if its target waited for this row in turn, both would stand still
+                // until the limit. A strict one does not: rows that count as needed are exempt from order, and could
+                // then overtake the files that they follow.
                 if let PendingItem::Row(id) = next
                     && tie != Tie::Strict
                 {
@@ -125,6 +130,8 @@ impl Engine {
             }
             Blocker::Link(other) | Blocker::NewName(other) => (Tie::Bounded, vec![other]),
             Blocker::StrictOrder(Some(other)) => (Tie::Strict, vec![other]),
+            // In a service, a database waits for new files, and a deletion for the databases. That is order without a
+            // time limit too.
             Blocker::Commits => (Tie::Strict, self.unsent_in_round_of(id)),
             // These name no other work, so the chain ends here.
             Blocker::LargeFile(None)

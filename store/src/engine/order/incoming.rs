@@ -34,6 +34,8 @@ impl Engine {
         waits: Option<&WaitReason>,
     ) -> Result<(), Fatal> {
         self.link_waits_in(id, waits)?;
+        // A file that is placed or waits for anything else leaves the strict queue. At its head, one that can never be
+        // placed, for lack of a permission say, would stop all strict changes.
         if !matches!(waits, Some(WaitReason::StrictOrder(_))) {
             self.order.strict.leave(id);
         }
@@ -88,11 +90,13 @@ impl Engine {
         if self.is_link_overdue(id) {
             return Ok(None);
         }
-        // No large file is on its way, and no earlier change still waits for one.
+        // No large file is on its way, and no earlier change still waits for one. Such a change is not placed at the
+        // moment when the large file arrives, and this one must not overtake it in between.
         let is_idle =
             self.order.coming_in.is_idle() && !self.inbound.stuck.is_any_held_up_before(id);
-        // A file that was moved out of the folder must come back without delay. A file that lacks its own content has
-        // to get as far as requesting it, or the fetches would run one after the other.
+        // A file that waits in quarantine for its name (`is_aside`) is missing from the folder, so it must come back
+        // without delay. A file that lacks its own content has to get as far as requesting it, or the fetches would run
+        // one after the other.
         if is_idle || self.is_aside(id)? || self.lacks_bytes(id)? {
             return Ok(None);
         }
@@ -120,7 +124,9 @@ impl Engine {
     /// ref could arrive before its objects.
     pub(in crate::engine) fn note_wait_in_repository(&mut self, id: FileId) -> Result<(), Fatal> {
         // A deleted file, which has no record, holds nothing up: it may be waiting for such a later change itself, and
-        // nothing depends on it.
+        // nothing depends on it. `Later` is the short wait for any earlier large file, and `BehindLargeFile` the long
+        // one for a file that it leads to. Other reasons do not count: a missing content holds the repository back
+        // through `coming_in`, strict changes have their own queue, and an error may last for ever.
         if let Some(WaitReason::Later(_) | WaitReason::BehindLargeFile(_)) =
             self.inbound.stuck.get(id)
             && self.index.record(id)?.is_some()
@@ -139,7 +145,9 @@ impl Engine {
         let first = recent.find(|file| self.comes_into(zone, *file));
         // Two candidates are enough: the oldest recent transfer, and the first file that waits for one.
         for earlier in first.into_iter().chain(self.inbound.stuck.later(1)) {
-            // Within one entry the order is not known, so a file of the same entry counts as earlier.
+            // Within one entry the order is not known, so a file of the same entry counts as earlier. The file itself
+            // can be a candidate, from its last attempt, and would wait for itself. `covers` keeps a service from
+            // waiting for files outside its directory.
             if earlier != id
                 && zone.covers(self.zone_of_file(earlier)?)
                 && self.order_of(earlier)?.is_some_and(|earlier| earlier <= own)
@@ -167,6 +175,7 @@ impl Engine {
 
     /// The file for which another has to wait because of `order=strict`; `None` if it need not.
     fn strictly_before(&mut self, id: FileId) -> Result<Option<FileId>, Fatal> {
+        // Without rules nothing is strict. A file in quarantine would be missing from the folder for the whole wait.
         if self.index.rules().is_empty() || self.is_aside(id)? {
             return Ok(None);
         }
@@ -178,7 +187,9 @@ impl Engine {
                 Some(local) => self.is_strict_row(local)?,
                 None => self.index.path_of(id)?.is_some_and(|path| self.is_strict(&path, kind)),
             };
-            // A new directory shows nothing, and a file without its content has to request it.
+            // A new directory is empty, so it names no missing file, and the large files in it cannot be placed without
+            // it. A file without its content has to get as far as requesting it, or the fetches would run one after the
+            // other.
             let is_new_directory = kind == Kind::Directory && local.is_none();
             if !is_strict || is_new_directory || self.lacks_bytes(id)? {
                 return Ok(None);
@@ -196,7 +207,8 @@ impl Engine {
         let zone = self.zone_of_file(id)?;
         let inbound = &self.inbound;
         let order = &mut self.order;
-        // Files that were not tried yet may turn out to lack their content.
+        // Files that were not tried yet may turn out to lack their content. So the next in the queue counts too, unless
+        // it comes from a later entry.
         let next =
             inbound.unplaced.first(1).pop().filter(|file| {
                 inbound.unplaced.since_of(*file).is_some_and(|since| since <= entry)
@@ -205,6 +217,7 @@ impl Engine {
         if !order.strict.enter(id, turn, zone) {
             return Ok(order.strict.first(zone));
         }
+        // The file itself may still be listed from the time when it lacked its content, and would wait for itself.
         let mut earlier = self.order.coming_in.up_to(entry.get());
         Ok(earlier.find(|other| *other != id && self.comes_into(zone, *other)).or(next))
     }
@@ -233,6 +246,8 @@ impl Engine {
     pub(in crate::engine) fn lacks_bytes(&self, id: FileId) -> Result<bool, Fatal> {
         let Some(record) = self.index.record(id)? else { return Ok(false) };
         let Body::File { content, size } = record.body else { return Ok(false) };
+        // The bytes may have come with the entry (`incoming`), be kept for several equal files (`repeated`), be in the
+        // file already, as after a rename, or wait in staging.
         let is_here = size == 0
             || self.inbound.incoming.has(id, content)
             || self.inbound.repeated.get(content).is_some()
@@ -263,6 +278,7 @@ impl Engine {
         let mut all: Vec<_> = self.repository_of_file(id)?.into_iter().collect();
         let Some(record) = self.index.record(id)? else { return Ok(all) };
         match &record.body {
+            // A directory that is new on this disk must not wait for the files in it, since they need it.
             Body::Directory if self.is_elsewhere(id, &record)? => all.push(id),
             Body::Symlink { target: to } => {
                 let directory = self.index.path_of(record.parent)?;

@@ -183,7 +183,8 @@ impl<T: Copy + Ord, Detail: Copy> Lane<T, Detail> {
         let is_below =
             |file: &T| self.transfer(*file).is_some_and(|transfer| transfer.above.contains(&heir));
         // Transfers that began after the limit do not count, or a directory that keeps getting files would never
-        // arrive.
+        // arrive. Nor does a file that is listed but not moving (`travels`), such as one that rests between two offers:
+        // no transfer would end that wait.
         let mut awaited = self.order.range(..(held.since_ms.saturating_add(WAIT_MS), 0));
         awaited.any(|(_, file)| (*file == heir || is_below(file)) && travels(*file))
     }

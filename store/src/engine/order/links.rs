@@ -67,7 +67,9 @@ impl Engine {
     }
 
     /// Notes that an entry has changed a file. If that is a link which is queued for placing, it counts as waiting from
-    /// now on. Otherwise the deletion of its former target could be placed before the link is first tried.
+    /// now on. Otherwise the deletion of its former target could be placed before the link is first tried. One that is
+    /// not in the queue (`has_turn`) may never be tried, so nothing would end its wait, and deletions would be held up
+    /// until the limit.
     pub(in crate::engine) fn link_is_turned(&mut self, touch: &Touched) -> Result<(), Fatal> {
         let is_link = |record: &Record| matches!(record.body, Body::Symlink { .. });
         if touch.after.as_ref().is_some_and(is_link) && self.inbound.unplaced.has_turn(touch.id) {
@@ -124,7 +126,8 @@ impl Engine {
         for name in path.iter().flat_map(RelPath::names) {
             let Some(next) = self.tables()?.at(at, &name)? else { break };
             at = next;
-            // A link on the way to its own target must not wait for itself.
+            // A link on the way to its own target must not wait for itself. A row that is not in the outbox cannot be
+            // drafted. One that was only edited or is new has vacated no name, and is no rename.
             if at != link
                 && self.pending.is_queued(at)
                 && let Some(row) = self.row(at)?

@@ -107,10 +107,12 @@ impl Engine {
     /// The wait with a bound that applies to a row, if any.
     fn held_back_by(&mut self, id: LocalId) -> Result<Option<Blocker>, Fatal> {
         if !self.has_scanned() && self.is_young_link(id)? {
-            // The first walk may still find large files in the link's target.
+            // The first walk may still find large files in the link's target. The link would then arrive before them.
+            // It waits only while it is young, or a long walk would hold it back without a bound.
             return Ok(Some(Blocker::LargeFile(None)));
         }
-        // It is a large file itself, for which the others wait.
+        // It is a large file itself, for which the others wait. If it waited too, it could be waiting for its own
+        // transfer.
         if self.pending.is_offered(id) {
             return Ok(None);
         }
@@ -196,6 +198,7 @@ impl Engine {
     /// other nodes keep an older one meanwhile. Deletions must not remove what that one names.
     pub(in crate::engine) fn note_strict_edit(&mut self, id: LocalId) -> Result<(), Fatal> {
         let now_ms = self.clock.now_ms;
+        // The edit can only have to wait if a large file is unsent, or if a walk may still find one.
         let waits = self.order.going_out.expects_any() || !self.knows_order();
         if waits && self.is_strict_row(id)? {
             // Deletions outside all services wait for the edits of services too.
@@ -215,7 +218,9 @@ impl Engine {
     pub(in crate::engine) fn edit_before(&self, id: LocalId) -> Result<Option<LocalId>, Fatal> {
         let Some((edit, _)) = self.last_edit_for(id) else { return Ok(None) };
 
-        // The edit is still unsent and has not become a deletion itself, and the row is a deletion under the rule.
+        // An edit that has left the outbox is ahead of the deletion anyway. One that has become a deletion itself
+        // brings no new index, and could wait for itself. Only a deletion (no `seen_stat`) removes what the old index
+        // names, and only under the rule is a wait without a bound wanted.
         let waits = self.pending.is_queued(edit)
             && self.seen_stat(edit)?.is_some()
             && self.seen_stat(id)?.is_none()
@@ -238,7 +243,8 @@ impl Engine {
         }
         let Some(queued_ms) = self.pending.queued_ms(id) else { return Ok(None) };
         // Each commit queues a database anew, but its copy stays the same and keeps its turn. Otherwise it would move
-        // behind newer large files again and again.
+        // behind newer large files again and again. That holds only while the copy is on offer: the next one may name
+        // newer files, and has to wait for them.
         let copied_ms =
             self.databases.held_ms(id).filter(|_| self.contents.snapshots.is_on_offer(id));
         let queued_ms = copied_ms.unwrap_or(queued_ms);
@@ -267,9 +273,11 @@ impl Engine {
             (None, _) => queued_ms,
         };
         let earlier = lane.up_to(turn).filter(|other| self.order.services.follows(id, *other));
+        // A large file waits only for those of a lower rank, or two with the same turn would wait for each other. A row
+        // without a rank is no large file, so no such ring can form.
         for other in earlier.filter(|other| own.is_none() || self.rank(*other) < own) {
             // This wait has no bound, so it must not be for a file that may never come, or that itself needs this row
-            // or `top`.
+            // or `top`. Nor for `top` itself, which goes only after this row.
             if other != top
                 && self.is_on_its_way(other)
                 && !needs.has(self, other, id)?
@@ -303,6 +311,7 @@ impl Engine {
             return false;
         }
 
+        // It is travelling to the other nodes, or is in the outbox or in flight (`is_ahead`).
         let is_sent = self.pending.is_offered(id) || self.pending.is_ahead(id);
         // With a full outbox the watcher's reports are not taken, and a file that is open or unreadable may stay so.
         let is_to_be_read = || {

@@ -58,7 +58,8 @@ impl Engine {
             (None, Some(rename)) => (rename, ORDER_MS),
             (None, None) => return Ok(None),
         };
-        // A new directory shows nothing, and may hold what the renames wait for.
+        // A directory that the log lacks is empty when it arrives, so it names no missing file. And it may hold the
+        // large file that the renames wait for: if it waited too, neither would go until the limit.
         if self.file_of(id)?.is_none() && self.is_directory(id)? {
             return Ok(None);
         }

@@ -107,7 +107,8 @@ impl Engine {
     /// Takes up the services that the rules and the records name now.
     pub(in crate::engine) fn follow_services(&mut self) {
         // A directory with one writer counts as a service only if that writer goes with a lock, or the log has a record
-        // of a service there.
+        // of a service there. Any other has no takeover to hurry for, and as a zone it would lose its order with the
+        // rest of the folder.
         let services = self.index.rules().writers().filter(|(directory, writer)| {
             writer.lock.is_some() || self.index.services().at(directory).is_some()
         });
@@ -129,6 +130,7 @@ impl Engine {
         rules.writers().filter_map(move |(directory, writer)| {
             let service = self.index.services().at(&directory)?;
             let is_current = rules.has_current_defaults(&directory, self.index.level());
+            // On the writer, the service itself reads the files, whatever is declared about other programs.
             let is_wanted =
                 writer.node != name && Readers::on(&name, service, is_current) == wanted;
             is_wanted.then_some(directory)
@@ -169,10 +171,13 @@ impl Engine {
     /// Tells the watcher where the services are, and whether to report only their changes. That is so while the outbox
     /// is full: other changes wait in the watcher then, and those of services must not wait behind them.
     pub(in crate::engine) fn focus_watcher(&mut self) {
+        // `takes_sightings` is also false while a start replays the log (before `is_live`). Then even the sightings of
+        // services have to wait, since there is no current agreed picture to compare them with.
         let is_full = self.is_live() && !self.takes_sightings();
         let work = &mut self.order.services;
         let focus = WatchFocus {
             zones: work.zones.clone(),
+            // Without services, the watcher would have nothing to report in that mode.
             is_exclusive: is_full && !work.zones.is_empty(),
         };
         if std::mem::take(&mut work.is_focus_refused) || focus != work.focus {
@@ -181,7 +186,8 @@ impl Engine {
         }
     }
 
-    /// The zone of a row. One that was moved into or out of a service counts as the service's.
+    /// The zone of a row. One that was moved into or out of a service counts as the service's. Either move changes the
+    /// service's directory, so the service's later changes must not overtake it.
     pub(in crate::engine) fn zone_of_row(&self, id: LocalId) -> Result<Zone, Fatal> {
         if self.order.services.zones.is_empty() {
             return Ok(Zone::Folder);

@@ -71,6 +71,7 @@ impl Engine {
             return Ok(None);
         }
         for gone in self.rows_above(id)?.into_iter().chain([id]) {
+            // A directory above that still exists has left no name, and no row is its own heir.
             let Some(row) = self.row(gone)?.filter(|row| row.seen.is_none()) else { continue };
             let heir = self.tables()?.at(row.parent, &row.name)?.filter(|heir| *heir != gone);
             if heir.map_or(Ok(false), |heir| self.is_on_its_way_out(heir))? {
@@ -140,7 +141,8 @@ impl Engine {
             return Ok(true);
         }
         // Large files are on their way, and may be part of the swap. A walk may take a moment to report those of a new
-        // directory, so the rename waits a little longer.
+        // directory, so the rename waits a little longer. That of a small file does not, as those are many, and
+        // `follows` keeps a service from waiting for transfers outside its directory.
         if was_bulky
             && waited_ms < MISSING_MS
             && order.going_out.under_way().any(|file| order.services.follows(id, file))
@@ -156,14 +158,18 @@ impl Engine {
         let heir = self.tables()?.at(parent, name)?;
         // A small heir arrives at once. A database in use has to be copied first, whatever its size.
         let is_slow = is_bulky(&stat) || heir.is_some_and(|heir| self.databases.has(heir));
-        // The heir is known and nothing else delays it. Whether it is a transfer to wait for is then up to the caller.
+        // Once the heir is ready, the caller decides whether it is a transfer to wait for. Until then it may not be on
+        // offer, so the caller would let the rename go alone, and the name would be missing on the other hosts. It is
+        // not ready while it has no row, has yet to be read (`awaits_look`), has a proposal whose outcome must come
+        // before its next one (`is_in_flight`), or is held back behind an earlier large file.
         let is_ready = heir.is_some_and(|heir| {
             !self.pending.awaits_look(heir)
                 && !self.pending.is_in_flight(heir)
                 && self.large_file_before(heir).is_none()
         });
         let path = directory.join(name);
-        // The watcher reports a file only once its writer has closed it.
+        // The watcher reports a file only once its writer has closed it, which may take long. A directory is reported
+        // at once. Without a limit, an heir that stays open would hold the rename back for ever.
         let most_ms = if stat.kind == Kind::Directory { MISSING_MS } else { WAIT_MS };
         // An ignored heir is never sent.
         Ok(is_slow
@@ -187,11 +193,13 @@ impl Engine {
             leaving.extend(self.rows_above(local)?);
         }
         for at in leaving {
+            // Only a file of the log that is on this disk fills a name that placing could vacate.
             let Some(row @ Placed { base: Some(_), seen: Some(_), .. }) = self.row(at)? else {
                 continue;
             };
             let Some(parent) = self.file_of(row.parent)? else { continue };
             let heir = self.index.lookup(parent, &row.name)?;
+            // If the log has the same file at that name, the name is not vacated, and the file would wait for itself.
             let Some(heir) =
                 heir.filter(|heir| row.base.as_ref().is_some_and(|base| base.id != *heir))
             else {
@@ -199,7 +207,9 @@ impl Engine {
             };
             let now_ms = self.clock.now_ms;
             if self.inbound.unplaced.has_turn(heir) && self.lacks_bytes(heir)? {
-                // It comes later in the same change, so it has not asked for its content yet.
+                // It is still in the queue for placing (`has_turn`), so it has not asked for its content and is not
+                // listed as travelling. Without this, the name would be vacated just before its transfer begins. An
+                // heir whose bytes are here follows at once.
                 self.comes_in(heir)?;
             }
             // A fetch is retried until it succeeds, so each one counts as still travelling.

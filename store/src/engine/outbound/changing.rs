@@ -115,7 +115,8 @@ impl ChangingFiles {
                 file.has_failed = true;
             }
         }
-        // A program still has it open for writing, and the watcher has already waited as long as is allowed.
+        // A program still has it open for writing, and the watcher has already waited as long as is allowed. The
+        // watcher never gives this hint for a file of which only complete versions are allowed.
         if hint.has(Hint::HOT) {
             return ReadPlan::Read(Reading::SnapshotAsItIs);
         }
@@ -131,7 +132,8 @@ impl ChangingFiles {
         // admin allows only complete versions of the file (`WHOLE_ONLY`).
         let is_overdue = file.has_failed && now_ms >= due_ms && !hint.has(Hint::WHOLE_ONLY);
         // A flush ends the rest after a snapshot that has reached the log. Even a flush leaves a pause after a failure,
-        // or the file would be copied in vain all the time.
+        // or the file would be copied in vain all the time. `is_offered` is still set if the last attempt ended without
+        // reaching the log, which is a failure too, even if no change of the file was seen.
         let is_hurried = urgency == Urgency::Flush && !file.has_failed && !file.is_offered;
         let until_ms = file.snapshot_ms.map_or(0, |last_ms| {
             // Only the first attempt after the deadline skips its rest. If that fails too, the next ones are spaced.

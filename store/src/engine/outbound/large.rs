@@ -114,6 +114,7 @@ impl Engine {
     fn patches_came(&mut self, content: ContentId) -> Result<(), Fatal> {
         self.contents.transfers.fetching.remove(&content);
         self.contents.transfers.fetch_over(content);
+        // A fetch needs the size, which the event lacks. Any file of the log with that content tells it.
         let holder = self.index.holders_of_content(content, 1)?.pop();
         if self.is_wanted_in_staging(content)
             && let Some(Body::File { size, .. }) =
@@ -141,6 +142,7 @@ impl Engine {
             return self
                 .offer_is_held(id, Holders { content: large.content, nodes: large.holders });
         }
+        // The worker may have read a newer state than the watcher has reported, so a later `ctime` is accepted.
         let is_as_read = |seen: &Seen| seen.stat.same_inode(&stat) && seen.stat.ctime <= stat.ctime;
         if !row.seen.as_ref().is_some_and(is_as_read) {
             // The file was deleted, replaced or changed since then, so these bytes are no version of it. The worker
@@ -157,7 +159,8 @@ impl Engine {
         let body = Body::File { size, content };
         // Some offers have no peers: they only hash an existing file to see whether the log knows it. In the directory
         // of another writer, the hash is kept even if it shows an edit. That edit is set aside instead of being sent,
-        // and without its hash it would be read again for ever.
+        // and without its hash it would be read again for ever. `fence_around` finds such a directory, and
+        // `has_found_edit` says that the hash is not one that the log explains.
         if self.is_hashed_locally(ticket)
             && self.fence_around(&row)?.is_none()
             && self.has_found_edit(id, &row, &body)?
@@ -226,7 +229,8 @@ impl Engine {
             return Ok(());
         };
         // While this node replays the log at its start, small contents pile up in staging. To look all of them up for
-        // each restart of another node would be slow. The entry that opens this node's own run does it once.
+        // each restart of another node would be slow. The entry that opens this node's own run does it once. To skip
+        // them is safe: the worker removes only what offers have brought.
         let leaves_small = origin != self.me && !self.is_live();
         for name in names_in(&self.disk.staging)? {
             let Some(content) = content_of_whole(&name) else { continue };
@@ -301,6 +305,9 @@ impl Engine {
         let is_here = self.look_in_staging(content).may_exist();
         let is_coming = self.contents.transfers.fetching.contains(&content);
         // Either there is nothing to release, or a client or repair waits for the fetch: nothing else would answer it.
+        // Bytes that are here need not stay for a client: `read_content_came` opens the file for it on arrival, an open
+        // file survives the move, and later readers find it in the history. A repair reads only from staging, so it is
+        // checked again below.
         if !is_here && (!is_coming || self.is_wanted_in_staging(content)) {
             return Ok(());
         }

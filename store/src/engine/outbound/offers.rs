@@ -104,7 +104,8 @@ impl Engine {
         let quorum = self.quorum();
         let peers = self.peers();
         let tickets = self.pending.tickets();
-        // Some offers have no peers, and only serve to hash a file on this node. They must stay that way.
+        // Some offers have no peers, and only serve to hash a file on this node. They must stay that way. With peers,
+        // all other nodes would copy a file that the log probably has already.
         let offered: Vec<_> = tickets.filter(|ticket| !self.is_hashed_locally(*ticket)).collect();
         for ticket in offered
             .into_iter()
@@ -138,13 +139,15 @@ impl Engine {
             self.pending.offer(id).zip(row.seen.as_ref()).is_some_and(|(offer, seen)| {
                 seen.stat.same_inode(&offer.stat) && seen.stat.same_content_hint(&offer.stat)
             });
-        // The offer of a snapshot is meant to survive changes of the file.
+        // The offer of a snapshot is meant to survive changes of the file. Any other offer of a replaced or changed
+        // file would bring bytes that the row no longer proposes.
         let is_needed = is_ahead && (is_the_same || self.contents.snapshots.is_on_offer(id));
         if !is_needed {
             self.cancel_offer(id);
         }
         let is_small = row.seen.as_ref().is_some_and(|seen| seen.stat.size <= INLINE_BYTES_MAX);
-        // No large content is to come from this row, so later changes must stop waiting for one.
+        // No large content is to come from this row, so later changes must stop waiting for one. A small file can still
+        // be on offer, as the copy of a database, and is then awaited like a large one.
         if !is_ahead || (is_small && !self.pending.is_offered(id)) {
             self.order.content_is_sent(id);
         }

@@ -61,6 +61,8 @@ impl Engine {
         self.review_needed_files()?;
         self.compare_renamed()?;
         self.weigh_deletions()?;
+        // Until the start has replayed the log (`is_live`), rows would be compared with an outdated agreed picture, and
+        // a proposal of the former run may still be committed.
         if !self.is_live() || self.outbound.in_flight.is_some() {
             return Ok(());
         }
@@ -72,6 +74,7 @@ impl Engine {
         if self.outbound.in_flight.is_none() {
             self.propose_rows_and_writes()?;
         }
+        // This does nothing if a proposal is in flight by now. Otherwise no other work wanted its turn.
         self.propose_cut()
     }
 
@@ -96,6 +99,10 @@ impl Engine {
     fn propose_rows_and_writes(&mut self) -> Result<(), Fatal> {
         self.end_first_files()?;
         self.find_files_to_untrack()?;
+        // Each of these is work without a row in the outbox, and would wait for an unrelated edit if it were not
+        // listed: records of ignored files to remove, writes of clients, times of directories, and conflict copies of
+        // edits that a rename has carried off. The same goes for old history to prune (`before_ms`) and expired locks
+        // to end.
         let idle = self.pending.queued_count() == 0
             && !self.has_files_to_untrack()
             && self.outbound.api_writes.is_empty()
@@ -252,9 +259,12 @@ impl Engine {
                 && !draft.is_done(id)
                 && let Some(rename) = self.rename_before(id, &renames)?
             {
-                // It may name the file that an earlier, waiting rename puts in place.
+                // It may name the file that an earlier, waiting rename puts in place. A large file does not wait here,
+                // since the rename may be waiting for it. A row that is in the draft already (`is_done`) has gone ahead
+                // because another one needs it.
                 Drafted::Blocked(Blocker::LargeFile(Some(rename)))
             } else if !is_urgent && let Some(blocker) = self.strict_blocker(id, draft)? {
+                // This wait has no time limit, and applies to offered files too, since an index may be large itself.
                 Drafted::Blocked(blocker)
             } else if !is_urgent && self.waits_for_commits(id, |row| draft.is_done(row))? {
                 // No entry may have a database that names a missing file. So a database waits for new files, and a
@@ -287,7 +297,9 @@ impl Engine {
                         // If the directory is gone, no event would ever end this wait.
                         self.check_directory_of(id)?;
                     }
-                    // The rows that this large file needs become urgent for the rest of the draft.
+                    // The rows that this large file needs become urgent for the rest of the draft. That is only for a
+                    // real need, such as its name or directory. What it merely follows by a rule of order must keep its
+                    // own place.
                     if self.pending.is_offered(id)
                         && self.awaited_by(PendingItem::Row(id))?.0 == Tie::Need
                     {
@@ -353,7 +365,8 @@ impl Engine {
             return Ok(Some(blocker));
         }
         let Some(edit) = self.edit_before(id)? else { return Ok(None) };
-        // If the edit needs this deletion, the two would wait for each other.
+        // If the edit needs this deletion, the two would wait for each other. And an edit in the same draft (`is_done`)
+        // is early enough, since a change takes effect as a whole.
         let waits = !draft.is_done(edit) && !draft.needs.has(self, edit, id)?;
         Ok(waits.then_some(Blocker::StrictOrder(Some(edit))))
     }
@@ -430,7 +443,8 @@ impl Engine {
             let is_second_lock = write.takes_lock() && draft.gives_lock;
             // A restore sets the former permissions in the same entry, so that no node shows its bytes with others.
             let rights = self.rights_of(&write)?;
-            // Clients name a version by its entry, so `written` lets an entry change each path only once.
+            // Clients name a version by its entry, so `written` lets an entry change each path only once. With two
+            // versions of one name, a client that has read the first could overwrite the second unnoticed.
             if !draft.has_room(bytes + rights.len() * RIGHTS_BYTES)
                 || is_second_lock
                 || !written.take(&write.paths())

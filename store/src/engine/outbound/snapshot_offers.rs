@@ -100,7 +100,9 @@ impl Engine {
             !is_closed || snapshot.is_of_database() || self.contents.changing.due_ms(id).is_some()
         } else {
             // The offer is over. If the log has the snapshot and nothing newer was read, the row describes it until the
-            // end of the pass. It then has no local change that keeps a rename or a conflict from being placed.
+            // end of the pass. It then has no local change that keeps a rename or a conflict from being placed. A
+            // snapshot that the log lacks can no longer be proposed, and showing it over a newer content would hide an
+            // edit.
             let body = row.seen.as_ref().and_then(|seen| seen.body.as_ref());
             snapshot.has(row.base.as_ref().map(|base| &base.view.body))
                 && (body.is_none() || snapshot.has(body))
@@ -131,6 +133,8 @@ impl Engine {
         let Some(snapshot) = self.contents.snapshots.get(id) else { return Ok(()) };
         // The copy is proposed with the permissions of the row. If the file had others when it was copied, the bytes
         // could reach the wrong readers. This is checked once: the worker reports again for each further holder.
+        // `is_held` says that it has passed. `fits_stat` compares mode and owner, and `has_attributes_of_row` the
+        // access list.
         let may_propose = snapshot.is_held()
             || (snapshot.fits_stat(&stat) && self.has_attributes_of_row(row, &stat));
         let snapshot = match self.contents.snapshots.get_mut(id) {
@@ -197,6 +201,7 @@ impl Engine {
         }
         let outdated = self.contents.snapshots.remove(id).filter(OfferedSnapshot::is_outdated);
         let Some((snapshot, seen)) = outdated.zip(row.seen.as_mut()) else { return Ok(false) };
+        // The row has a newer reading, or waits for one already.
         if !snapshot.has(seen.body.as_ref()) {
             return Ok(false);
         }

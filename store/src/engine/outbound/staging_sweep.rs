@@ -69,6 +69,8 @@ impl Engine {
             return Ok(Some(StillNeeded::EntryToCome));
         }
         // Only a candidate that was queued as unwanted may end a fetch, and only if nothing has come to want it since.
+        // For other candidates `is_wanted` would not be enough: it does not know the fetches for the history, such as
+        // those of old versions.
         if self.contents.transfers.fetching.contains(&content)
             && (source != StagedBy::Unwanted || self.is_wanted(content))
         {
@@ -77,6 +79,7 @@ impl Engine {
         if self.unplaced_size(content)?.is_some() {
             return Ok(Some(StillNeeded::Unplaced));
         }
+        // A client needs no entry here: the file was opened for it on arrival, and stays readable after its removal.
         Ok(self.scrubs.wants(content).then_some(StillNeeded::Repair))
     }
 
@@ -94,7 +97,8 @@ impl Engine {
                 self.contents.staging_gc.add(candidate);
                 continue;
             }
-            // The engine wrote this one from a log entry, so it is a real version, and belongs in the history.
+            // The engine wrote this one from a log entry, so it is a real version, and belongs in the history. The
+            // worker does not know it, so `Release` would leave it in staging.
             if source == StagedBy::Stashed {
                 self.retire_staged(content, self.me);
                 continue;

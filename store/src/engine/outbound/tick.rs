@@ -14,8 +14,9 @@ impl Engine {
     pub(in crate::engine) fn outbound_deadline(&self) -> Option<u64> {
         // The end of a flight or of a halt causes a pass by itself, so until then the outbox needs no timer.
         let may_draft = self.outbound.in_flight.is_none() && self.may(Activity::Propose);
-        // No event says that a content in staging has become useless, that a pause between two drafts or batches is over,
-        // or that a row has waited long enough. So all of these are polled.
+        // No event says that a content in staging has become useless, that a pause between two drafts or batches is
+        // over, or that a row has waited long enough. So all of these are polled. So are files that have become
+        // ignored: they leave the log in batches (`has_files_to_untrack`), and no row in the outbox stands for them.
         let waits = !self.contents.staging_gc.is_empty()
             || self.clock.now_ms < self.outbound.next_draft_ms
             || self.outbound.pace.waits(self.clock.now_ms)

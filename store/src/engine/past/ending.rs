@@ -46,7 +46,7 @@ impl Engine {
         name: &SnapshotName,
     ) -> Result<(), Fatal> {
         // An unknown snapshot frees nothing. The answer is not "no such snapshot", since this node may be behind the
-        // log.
+        // log. The limit on waiting clients only bounds their memory.
         if self.index.snapshots().named(name).is_none() || self.ending.waiting.len() >= WAITING_MAX
         {
             (request.reply)(Answer::NoSpace);
@@ -88,7 +88,10 @@ impl Engine {
     /// Lets the history disregard a snapshot that is being deleted. Only one from before the entry `before` is meant: a
     /// later one of the same name is another snapshot.
     pub(in crate::engine) fn snapshot_ends(&mut self, name: &SnapshotName, before: Index) {
-        // A node that has space learns of the deletion from the log, and need not risk removing contents in vain.
+        // The message may be late, so without `before` it could cost the contents of a new snapshot of that name. A
+        // node that has space learns of the deletion from the log, and need not risk removing contents in vain. And a
+        // snapshot that is disregarded already is announced again when its deletion is repeated or committed, which
+        // must not make the list grow.
         if let Some(snapshot) = self.index.snapshots().named(name)
             && snapshot.index < before
             && self.waits_for_space()
@@ -123,7 +126,8 @@ impl Engine {
             }
         }
         if is_full {
-            // The deletion cannot be applied while the disk is full, so its time has not begun.
+            // The deletion cannot be applied while the disk is full, so its time has not begun. Otherwise the snapshot
+            // could count again before its space was freed.
             self.ending.until_ms = now_ms + DELETION_WAIT_MS;
         } else if self.ending.deadline().is_some_and(|until_ms| until_ms <= now_ms) {
             self.ending.snapshots.clear();

@@ -49,6 +49,8 @@ impl PageRoom {
     /// Ends an item, and tells whether the page is full.
     fn end_item(&mut self) -> ControlFlow<()> {
         self.items += 1;
+        // The count bounds the time for which one request keeps the engine busy. The bytes keep long paths and
+        // attributes from making an answer too large to send.
         if self.items < LISTING_MAX && self.bytes < PAGE_BYTES {
             ControlFlow::Continue(())
         } else {
@@ -116,6 +118,7 @@ impl Engine {
         if top.is_none() && !query.path.is_root() {
             return Ok(Err(FileRefusal::NotFound(query.path.clone())));
         }
+        // Here and above, an empty page would pass for an empty directory.
         if top.as_ref().is_some_and(|top| top.state.body != Body::Directory) {
             return Ok(Err(FileRefusal::Cannot(query.path.clone(), Refusal::NotADirectory)));
         }
@@ -178,7 +181,8 @@ impl Engine {
     /// Whether the result of a change is the present state of its file, and else whether its bytes are here.
     fn state_of(&self, after: Option<&PastEntry>) -> Result<Availability, Fatal> {
         let Some(after) = after else { return Ok(Availability::Gone) };
-        // A change of attributes alone leaves the version's number as it is, so they are compared too.
+        // A change of attributes alone leaves the version's number as it is, so they are compared too. Otherwise a
+        // state from before a `chmod` would be shown as the current one.
         let is_current = self.index.record(after.id)?.map(FileState::from).is_some_and(|now| {
             (now.made.max(now.named), &now.attributes) == (after.version, &after.attributes)
         });

@@ -21,6 +21,7 @@ impl Engine {
         // There is no exact past, and so no snapshot, until all members are upgraded.
         let Some(past) = self.index.past() else { return };
         // This asks with the time that the entry would get, which is corrected for a clock that is slightly behind.
+        // With another time, the entry might find nothing due, and be proposed in vain at every check.
         if self.index.snapshots().is_due(past.time_of_entry(wall_ms)) {
             self.propose_upkeep(Op::Snapshot(SnapshotChange::TAKE_DUE));
         }
@@ -36,7 +37,10 @@ impl Engine {
     ) -> Result<bool, Fatal> {
         let Some(past) = self.index.past() else { return Ok(false) };
         let rows_max = versions_max.saturating_mul(ROWS_PER_VERSION);
-        // `revisit`: a snapshot was deleted, so old rows that were kept only for it can go now.
+        // Each of the three frees rows of the index that would otherwise stay for ever. `revisit`: a snapshot was
+        // deleted, so old rows that were kept only for it can go now. `recent_rows`: a busy folder has too many
+        // changes, however young; rows that are kept only for snapshots do not count, since pruning cannot remove them.
+        // The last test lets the changes of a quiet folder expire by age.
         let is_needed = past.revisit.is_some()
             || past.recent_rows > rows_max
             || self.index.oldest_change_ms()?.is_some_and(|oldest| oldest < before_wall_ms);

@@ -150,6 +150,8 @@ impl Explanation {
                 let why = Self::new(Reason::Weighed, "its hold is decided; awaits its turn");
                 Self { health: HealthRule::Patient, ..why }
             }
+            // The three kinds of holds differ in what approving does. The last message, about deleting the file on all
+            // hosts, would mislead for the other two.
             Wait::Held(number) if facts.is_ignore_file(id) => {
                 Self::of_rules(facts.name_of_hold(number))
             }
@@ -192,6 +194,8 @@ impl Explanation {
             )
             .action("start pickboxd with --merge or --discard-local")
             .reported(),
+            // The sweep cannot compare the file without the names of its accounts. The stored reason would hide that
+            // the name service is the cause.
             Wait::Quarantined(_) if let Some(Obstacle::Account(unknown)) = facts.obstacle(id) => {
                 Self::of_account(&unknown)
             }
@@ -228,6 +232,9 @@ impl Explanation {
 
     /// Whether only a person's decision or repair ends the wait. Work that a flush waits for, or names as open, does
     /// not count even if it suggests an action.
+    ///
+    /// Such work may end by itself: a program closes its file, or a retry succeeds. And `Passes` alone is not enough,
+    /// since some of that work only takes time.
     pub(in crate::engine) fn awaits_decision(&self) -> bool {
         self.flush == FlushRule::Passes && matches!(self.next, NextStep::Action(_))
     }
@@ -393,6 +400,8 @@ impl Explanation {
                 "mount its directory instead; a save through this mount becomes a conflict copy",
             )
             .reported(),
+            // The old version has no new commits, so a flush passes. But the program reads outdated data, so unlike
+            // `Mounted` this is left to be reported if it lasts.
             Quarantined::Reader => passing(
                 Reason::FormerOpen,
                 "a connection to this SQLite database still has its previous version".into(),
@@ -417,6 +426,7 @@ impl Explanation {
                     .within(until_ms.saturating_sub(now_ms))
                     .reported()
             }
+            // It may have an edit that the log lacks, so a flush waits.
             Quarantined::Failed(errno) => failed(errno, "cannot be read or moved"),
             // It has no edit, so the log lacks nothing.
             Quarantined::NotKept(errno) => {
@@ -541,6 +551,7 @@ impl Explanation {
     }
 
     fn within(self, ms: u64) -> Self {
+        // Work that is due is done at the next tick, so no shorter time can be promised.
         Self { next: NextStep::Within(ms.max(TICK_MS)), ..self }
     }
 
@@ -570,7 +581,7 @@ impl Explanation {
     fn needs(self, activity: Activity, gates: Gates) -> Self {
         let Err(halt) = gates.check(activity) else { return self };
         if self.awaits_decision() {
-            // It would wait for a person without the halt too.
+            // It would wait for a person without the halt too. Naming the halt would hide what that person has to do.
             return self;
         }
         let next = halt
@@ -585,6 +596,9 @@ impl Explanation {
     }
 
     /// Adds the path of what is waited for. A halt or an action for a person says more.
+    ///
+    /// The path would be appended to the cause of the halt, or stand between the reason and its action, and seem to be
+    /// what these are about.
     pub(in crate::engine) fn naming(self, awaited: &RelPath) -> Self {
         if self.is_halted || matches!(self.next, NextStep::Action(_)) {
             return self;

@@ -114,6 +114,9 @@ impl Pending {
     }
 
     /// Whether work waits that a tick brings forward, apart from the outbox.
+    ///
+    /// Each of these ends by time: a look is asked for again, a missing file counts as deleted, a series of deletions
+    /// ends, and the quarantine is swept. Without a tick, an idle engine would leave them waiting for ever.
     pub(super) fn waits_for_time(&self) -> bool {
         let timed = [Group::Look, Group::Missing, Group::Weighing, Group::Quarantined];
         timed.into_iter().any(|group| self.table.count(group) > 0)
@@ -149,7 +152,8 @@ impl Pending {
     /// The reason why a row waits; `None` if no work is pending for it.
     pub(super) fn reason(&self, id: LocalId) -> Option<Wait> {
         match self.table.get(id)?.reason()? {
-            // The hold was decided after the last draft.
+            // The hold was decided after the last draft. With the outdated blocker, the reports would ask a person
+            // about a hold that is gone, and a flush would not wait for the row.
             Wait::Queued(Some(Blocker::HeldDeletion)) if self.held_count() == 0 => {
                 Some(Wait::Queued(None))
             }
@@ -177,7 +181,8 @@ impl Pending {
         self.table.get(id).map(|work| work.since_ms)
     }
 
-    /// Whether the disk may have something at this row that the log lacks. Quarantine alone does not count.
+    /// Whether the disk may have something at this row that the log lacks. Quarantine alone does not count: such a row
+    /// is outside the folder, and the sweep finds out whether it has an edit.
     pub(super) fn is_unsettled(&self, id: LocalId) -> bool {
         self.reason(id).is_some_and(|reason| !matches!(reason, Wait::Quarantined(_)))
     }
@@ -203,6 +208,9 @@ impl Pending {
     }
 
     /// Moves a row to another stage. Only [`Self::land`] ends a flight, since the log may commit the change.
+    ///
+    /// Otherwise the row could be queued and proposed a second time, on a base that the first change is about to
+    /// replace.
     fn enter(&mut self, id: LocalId, stage: Stage) {
         self.table.update(id, |work| {
             if work.stage != Stage::InFlight {
@@ -221,7 +229,8 @@ impl Pending {
 
 // Comparing a row, and the end of a row.
 impl Pending {
-    /// A row is compared with the log: its look is answered, and an earlier verdict no longer holds.
+    /// A row is compared with the log: its look is answered, and an earlier verdict no longer holds. The file may have
+    /// changed, so a refusal or a wait for the operator must not keep it back.
     pub(super) fn compare(&mut self, id: LocalId) {
         self.end_look(id);
         self.leave(id, |stage| matches!(stage, Stage::Refused | Stage::AwaitsOperator));
@@ -268,6 +277,7 @@ impl Pending {
         if !self.is_ahead(id) {
             let turn = self.new_slot();
             self.table.update(id, |work| {
+                // The deletions that a directory waited for belong to its former change. This one needs a new search.
                 work.stage = Stage::Queued(turn);
                 work.prerequisites = None;
             });
@@ -297,6 +307,9 @@ impl Pending {
     }
 
     /// Gives a row that was queued again the place that it had before.
+    ///
+    /// Comparing a row again is no new change, and must not let later ones overtake it. A row that has left the outbox
+    /// is not put back.
     pub(super) fn return_to_place(&mut self, id: LocalId, former: Option<OutboxSlot>) {
         if let (Stage::Queued(turn), Some(former)) = (self.stage(id), former) {
             self.enter(id, Stage::Queued(OutboxSlot { blocker: turn.blocker, ..former }));
@@ -334,6 +347,8 @@ impl Pending {
     /// A row is part of a proposal. Returns when it entered the outbox, in microseconds of this run.
     pub(super) fn send(&mut self, id: LocalId) -> Option<u64> {
         let since_us = self.queued_us(id);
+        // A place that was reserved in an earlier flight is for the change that leaves now. A later change must not get
+        // it, and overtake others.
         self.reserved.remove(&id);
         self.table.update(id, |work| {
             work.stage = Stage::InFlight;
@@ -416,6 +431,8 @@ impl Pending {
 impl Pending {
     /// Lets a deletion await the mass-deletion check. One that has passed it before, as when its proposal failed, goes
     /// straight to the outbox.
+    ///
+    /// Checking it again could hold what a person has approved.
     pub(super) fn check_deletion(&mut self, id: LocalId) {
         if self.table.get(id).is_some_and(|work| work.clearance.is_some()) {
             return self.queue(id);
@@ -461,6 +478,8 @@ impl Pending {
     }
 
     /// A file exists again, or its deletion is decided.
+    ///
+    /// The verdict goes too, or a later deletion of the file would skip the check.
     pub(super) fn forget_deletion(&mut self, id: LocalId) {
         self.table.update_existing(id, |work| {
             work.clearance = None;
@@ -526,6 +545,10 @@ impl Pending {
     }
 
     /// The rows that are deleted or missing and not committed yet; `None` if they are more than `limit`.
+    ///
+    /// `Cleared` are those that have passed the check and are in the outbox or in flight. A directory that is moved
+    /// waits for the rows of all four groups, since the log still has their files. With too many, searching the
+    /// directory is cheaper than testing each.
     pub(super) fn removals(&self, limit: usize) -> Option<BTreeSet<LocalId>> {
         let groups = [Group::Weighing, Group::Held, Group::Cleared, Group::Missing];
         let count: usize = groups.into_iter().map(|group| self.table.count(group)).sum();
@@ -547,6 +570,8 @@ impl Pending {
     }
 
     /// Stores what the queued change of a directory depends on. It is dropped when the row is queued again.
+    ///
+    /// A row outside the outbox has no change that they could belong to.
     pub(super) fn set_prerequisites(&mut self, id: LocalId, prerequisites: Prerequisites) {
         if self.is_queued(id) {
             self.table.update(id, |work| work.prerequisites = Some(Box::new(prerequisites)));
@@ -692,6 +717,8 @@ impl Pending {
 // Quarantine.
 impl Pending {
     /// Notes that a row is in quarantine. One that is there already keeps its time and its reason.
+    ///
+    /// Each comparison calls this, and would otherwise restart the time for which the old file is watched for writers.
     pub(super) fn quarantine(&mut self, id: LocalId) {
         let now_ms = self.table.now_us() / 1_000;
         self.table.update(id, |work| {

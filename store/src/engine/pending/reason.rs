@@ -121,6 +121,8 @@ pub(in crate::engine) enum Quarantined {
 
 impl Quarantined {
     /// The reason after an error on the way back. A missing directory is none to report: a user has just deleted it.
+    ///
+    /// Any error that is kept raises an alarm at once.
     pub(in crate::engine) fn returning(errno: Errno) -> Self {
         Self::Returning(Some(errno).filter(|errno| *errno != Errno::NOENT))
     }
@@ -129,6 +131,10 @@ impl Quarantined {
 impl Blocker {
     /// Whether only an event ends the wait: a report of the content worker, or a person's decision. No timer has to
     /// start another draft for such a row.
+    ///
+    /// `Content` ends with the worker's report, and `HeldDeletion` with the decision. Polling for these would wake the
+    /// engine for hours or days. Any other blocker may end by time alone, and its row would never be sent without a
+    /// timer.
     pub(super) fn ends_by_event(self) -> bool {
         matches!(self, Self::Content | Self::HeldDeletion)
     }
@@ -136,7 +142,8 @@ impl Blocker {
     /// The blocker of a row that needs `row`, which has this one.
     pub(in crate::engine) fn behind(self, row: LocalId) -> Self {
         match self {
-            // The cause is passed along a chain of rows, so that each report names what really has to happen.
+            // The cause is passed along a chain of rows, so that each report names what really has to happen. Behind a
+            // hold, a flush would otherwise wait for a row that only a person can free.
             Self::HeldDeletion | Self::Needs(..) => self,
             Self::StrictOrder(_) => Self::Needs(row, Delay::StrictOrder),
             Self::Content | Self::LargeFile(_) => Self::Needs(row, Delay::LargeFile),

@@ -152,12 +152,14 @@ impl WorkTable {
         let before = IndexEntries::of(work);
         let was_excused = work.waits_for_others();
         let result = change(work);
-        // The time spent waiting for a person or a program is no stall, so the age of the work starts anew.
+        // The time spent waiting for a person or a program is no stall, so the age of the work starts anew. Otherwise a
+        // row would be reported as stalled as soon as its hold is approved.
         if was_excused {
             work.since_ms = self.now_us / 1_000;
         }
         let after = IndexEntries::of(work);
         self.indexes.replace(id, before, after);
+        // A row that leaves a hold counts too, or `status` would go on showing it there.
         if before.hold.is_some() || after.hold.is_some() {
             self.held_changes.insert(id);
         }
@@ -198,6 +200,7 @@ impl WorkTable {
     pub(super) fn drop_idle(&mut self) {
         for id in std::mem::take(&mut self.idle) {
             if let Entry::Occupied(record) = self.records.entry(id)
+                // Dropping a record with new work would lose that work, and the change would never be sent.
                 && record.get().reason().is_none()
             {
                 self.indexes.replace(

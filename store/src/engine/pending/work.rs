@@ -62,7 +62,8 @@ pub(in crate::engine) struct Look {
     pub(in crate::engine) at_ms: u64,
     /// Whether the adoption of a folder has to wait for it: the file was there before the node joined.
     pub(in crate::engine) delays_adoption: bool,
-    /// Whether it was put off only to space the versions of the file. A flush does not wait for that.
+    /// Whether it was put off only to space the versions of the file. A flush does not wait for that time, and has the
+    /// file read at once.
     pub(in crate::engine) is_rest: bool,
 }
 
@@ -182,12 +183,20 @@ impl Work {
     }
 
     /// Whether work is pending that goes on without a person's decision.
+    ///
+    /// `status` counts these rows as changes that are still to be sent. A hold, an operator's question and a refusal
+    /// can last for days and are reported by themselves; with them, the count would never reach zero.
     pub(super) fn is_active(&self) -> bool {
         !matches!(self.reason(), None | Some(Wait::Held(_) | Wait::AwaitsOperator | Wait::Refused))
     }
 
     /// Whether it waits for a person or another program. That time does not count towards a stall. Neither does the
     /// unlimited wait under `order=strict`: if the large file ahead is stalled, that is reported itself.
+    ///
+    /// Otherwise a row would be reported as stalled the moment that such a wait ends. A person ends `Held`,
+    /// `HeldDeletion` (a row behind a hold), `AwaitsOperator` and `Refused`. `Needs` with `StrictOrder` is a row behind
+    /// one that waits under that rule. `Writer` is a program that has the former version open, and `PossibleWriter` is
+    /// the fixed time for which the file is watched if the daemon cannot find that out.
     pub(super) fn waits_for_others(&self) -> bool {
         matches!(
             self.reason(),

@@ -49,6 +49,7 @@ impl JournalFile {
     /// Reads the former journals, oldest first, and begins a new one.
     pub(in crate::engine) fn open(state: &Dir) -> Result<(Self, Vec<Vec<u8>>), FolderError> {
         let mut numbers = Self::numbers(state)?;
+        // A later note of a row replaces an earlier one, so the order of the replay matters.
         numbers.sort_unstable();
         let mut contents = Vec::new();
         let mut former_written = None;
@@ -106,6 +107,8 @@ impl JournalFile {
             match bytes.get(written..) {
                 None | Some([]) => break Ok(()),
                 Some(rest) => match self.write(rest) {
+                    // A write that takes nothing would be repeated for ever. One that a signal interrupts is just
+                    // repeated.
                     Ok(0) => break Err(ErrorKind::WriteZero.into()),
                     Ok(count) => written += count,
                     Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -113,6 +116,7 @@ impl JournalFile {
                 },
             }
         };
+        // Also after an error, or the next call would write that part twice and garble the notes behind it.
         bytes.drain(..written);
         outcome
     }
@@ -153,6 +157,7 @@ impl JournalFile {
     /// Removes all journals before this one, because the index has their rows durably.
     pub(in crate::engine) fn remove_older(&self, state: &Dir) -> Result<(), FolderError> {
         for number in Self::numbers(state)? {
+            // The open journal has the notes since the checkpoint, which the index does not have durably.
             if number < self.number
                 && let Some(name) = name_of(number)
             {

@@ -61,6 +61,8 @@ impl Rows {
     }
 
     /// Continues behind the highest number in the index, once the former journals are replayed.
+    ///
+    /// An earlier start would give out the number of a row that only a journal has, and two files would share it.
     pub(super) fn resume(&mut self, index: &IndexDb) -> Result<(), IndexError> {
         self.next_id = Tables::of(index)?.next_id()?;
         Ok(())
@@ -97,6 +99,7 @@ impl Rows {
     ) -> Result<RowChange, IndexError> {
         let mut tables = Tables::of(index)?;
         self.change_count += 1;
+        // Both facts are read before the write, which changes the names.
         let deprived = tables.displaced_by(id, row)?;
         let had_name = !tables.is_nameless(id)?;
         journal::encode(&Note::Row(id, row), &mut self.notes);
@@ -129,6 +132,8 @@ impl Rows {
         self.journal.keep_reserve();
     }
 
+    /// Whether no note waits in memory. A kill would lose such a note, so the change of the folder or the proposal that
+    /// it announces has to wait.
     pub(super) fn are_notes_written(&self) -> bool {
         self.notes.is_empty()
     }
@@ -139,6 +144,8 @@ impl Rows {
     }
 
     /// Removes the journals that a checkpoint has made unnecessary.
+    ///
+    /// Until the checkpoint is durable, they are the only record of their rows.
     pub(super) fn remove_older_journals(&self, state: &Dir) -> Result<(), FolderError> {
         self.journal.remove_older(state)
     }
@@ -200,6 +207,9 @@ impl RowReader<'_> {
     }
 
     /// The rows below a directory, unless they are more than `limit`.
+    ///
+    /// The limit lets a caller choose another way if the directory is large, since the engine does nothing else
+    /// meanwhile. A part of the rows is never returned, as it would be taken for all.
     pub(super) fn below(
         self,
         directory: LocalId,

@@ -58,7 +58,8 @@ impl<'a> RowReader<'a> {
 
     pub(in crate::engine) fn place_of(self, row: &Placed) -> Result<Place, IndexError> {
         if let (LocalId::QUARANTINE, Some(base)) = (row.parent, &row.base) {
-            // The engine moved it to quarantine, not a user, so its place did not change.
+            // The engine moved it to quarantine, not a user, so its place did not change. Otherwise the move would be
+            // compared with the log as a rename. A row without a base has no other place to report.
             return Ok(base.view.place.clone());
         }
         Ok(Place { parent: self.file_of(row.parent)?, name: row.name.clone() })
@@ -68,7 +69,8 @@ impl<'a> RowReader<'a> {
     pub(in crate::engine) fn actual(self, row: &Placed) -> Result<Actual, IndexError> {
         let Some(seen) = &row.seen else { return Ok(Actual::Gone) };
         // Without the content, or the names of the accounts in its owner and ACL, a file cannot be compared with the
-        // log.
+        // log. A placeholder for a name that is not known yet would differ from the log, and be sent as a change of the
+        // owner.
         let Some(body) = seen.body.clone().filter(|_| !seen.lacks_names()) else {
             return Ok(Actual::Unread);
         };
@@ -83,6 +85,9 @@ impl<'a> RowReader<'a> {
 
     /// Whether a row has the version, the place and the attributes of a record. It must also be the row of that file,
     /// and not of another one with the same name and content.
+    ///
+    /// The cuts of a service skip a row that passes, and examine the path of any other. So a wrong "yes" would leave a
+    /// change out of the cut, and a file that is unread or gone gets a "no".
     pub(in crate::engine) fn is_as_logged(
         self,
         row: &Placed,
@@ -101,6 +106,9 @@ impl<'a> RowReader<'a> {
 
     /// Whether the directory with this inode has its row and its record at a path, and both are of the same file. A
     /// directory that is new, or was just moved or swapped, has not. The folder itself is always known.
+    ///
+    /// The cuts of a service ask this about the directory of an ignore file. That file is sent by itself only if the
+    /// log has its directory at this path, and otherwise comes with the cut.
     pub(in crate::engine) fn is_known_directory(
         self,
         path: &RelPath,
@@ -109,6 +117,9 @@ impl<'a> RowReader<'a> {
         let Some(id) = self.resolve(path)? else { return Ok(false) };
         let is_seen = self.seen_stat(id)?.is_some_and(|stat| stat.ino == ino);
         let file = self.file_of(id)?;
+        // Without `is_seen`, the row could be that of a former directory at this path. Without `is_some`, a new
+        // directory would pass, since it has no file on either side. The last test finds a directory that the log has
+        // at another path.
         Ok(id == LocalId::ROOT
             || (is_seen && file.is_some() && file == self.index.resolve(path)?))
     }

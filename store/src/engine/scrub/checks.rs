@@ -62,6 +62,7 @@ impl Engine {
     pub(in crate::engine) fn save_doubts(&mut self) -> Result<(), Fatal> {
         let suspects = &self.scrubs.suspects;
         // These may be rotten, but a write cannot be excluded, for example one through another hard link.
+        // A suspect without such a risk keeps its content, or the next run would send its rot as an edit.
         let at_risk =
             |id: &LocalId| suspects.get(*id).is_some_and(|suspect| suspect.risk.is_some());
         let linked: Vec<_> = suspects.ids().filter(at_risk).collect();

@@ -74,6 +74,7 @@ impl Engine {
             (Found::Present(_), Some(_), None) => return Ok(Compared::Changing),
             (Found::Present(stat), Some(agreed), Some(parent)) => {
                 match self.read_differences(parent, dir, name, stat, seen, agreed) {
+                    // A large file that was not hashed may have other bytes, so it must not pass as equal.
                     Ok((differences, Hashing::Known)) if differences.is_empty() => {
                         return Ok(Compared::Equal);
                     }
@@ -151,6 +152,7 @@ impl Engine {
     /// Whether pending work explains a difference at a path: work for the path itself, or for a directory above it that
     /// is not where the log has it.
     fn is_pending_at(&self, path: &RelPath) -> Result<bool, Fatal> {
+        // The watcher keeps such a file back, so it differs without any pending row.
         if self.sightings.open_for_writing.contains(path) {
             return Ok(true);
         }
@@ -178,6 +180,8 @@ impl Engine {
     }
 
     fn has_work_for_row(&self, id: LocalId) -> bool {
+        // Not settled: the row has a change that the log may lack, or files are still to be judged after a power
+        // outage. `reason` adds the rows that wait in quarantine. Either would be reported as a missed change.
         !self.is_settled(id)
             || self.pending.reason(id).is_some()
             // The log has deleted this directory. It stays for the ignored files in it.

@@ -33,6 +33,8 @@ impl Engine {
             && would_show
             && self.has_scanned()
             && !self.lifecycle.racy.has(id, seen)
+            // A write whose event has not come yet shows in the change time, even if the program has restored the
+            // modification time. Taken for rot, that edit would end in the history only. A failed look proves nothing.
             && dir.look(&row.name).is_surely(|now| now.same_to_ctime(stat));
         if is_untouched { Written::No } else { Written::Maybe }
     }
@@ -43,6 +45,7 @@ impl Engine {
         let Some(Body::File { content, .. }) = seen.body else { return false };
         let staging = &self.disk.staging;
         // A program that still has it open may write to it, so it has to wait in quarantine.
+        // So does a file for which the lease cannot tell.
         let closed = staging.open_read(name).ok().filter(|file| file.lease() == Lease::Idle);
         let (stat, bytes) =
             match closed.map(|file| staging.read_small_from(name, &file, INLINE_BYTES_MAX)) {
@@ -55,6 +58,7 @@ impl Engine {
                 _ => return false,
             };
         let found = ContentId::of(&bytes);
+        // Another size or modification time means a write between the last look and the move, and that is an edit.
         if found == content || !stat.same_content_hint(&seen.stat) {
             return false;
         }

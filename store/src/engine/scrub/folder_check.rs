@@ -103,6 +103,7 @@ impl Engine {
             CheckPhase::Confirming | CheckPhase::Examining => {}
             CheckPhase::Repairing { until_ms } => self.report_repairs(&mut check, until_ms)?,
         }
+        // Suspects outlive the walk. Ending with it would leave them unrepaired and unreported.
         let is_over = check.walk.is_none() && check.suspects.is_empty();
         if !is_over && matches!(check.phase, CheckPhase::Confirming | CheckPhase::Examining) {
             self.out.push_back(Outgoing::Watch(WatchRequest::Flush(Question::FolderCheck(
@@ -171,6 +172,7 @@ impl Engine {
                 walk.enter(path);
             }
         }
+        // The limit bounds the memory for a folder in which everything differs.
         if check.walk.is_none() || check.suspects.len() >= SUSPECTS_MAX {
             check.await_watcher(CheckPhase::Confirming);
         }
@@ -232,6 +234,8 @@ impl Engine {
         let (Some(stat), Some((directory, name))) = (mismatch.stat, path.split()) else {
             return false;
         };
+        // A directory cannot be open for writing, and its link count only counts its subdirectories. That would excuse
+        // every difference.
         if stat.kind == Kind::Directory {
             return false;
         }
@@ -245,6 +249,7 @@ impl Engine {
             }
         };
         // The watcher checks only the hard links that it knows of.
+        // A link without a row would never be found, so it is not excused.
         let is_known_link = stat.nlink > 1 && mismatch.row.is_some();
         is_known_link || flushed.open.contains(path) || is_open()
     }

@@ -25,6 +25,7 @@ impl Engine {
     pub(in crate::engine) fn check_versions_after_outage(&mut self) {
         let state = self.disk.state.dir();
         let unfinished = match state.as_ref().map(|dir| state_file::load(dir, UNCHECKED_FILE)) {
+            // `time` is `None` if there is no such file.
             Ok(Ok(Some(time))) => time,
             // The file is damaged or cannot be read. Without a time, all objects are read.
             _ => Some(Time::default()),
@@ -79,6 +80,7 @@ impl Engine {
         if !self.scrubs.versions.contains_key(&content)
             || self.scrubs.has_rotten_file_with(content)
             || self.inbound.stuck.wants(content)
+            // Without the copy, the repair would be struck off below although nothing has replaced the object.
             || !self.look_in_staging(content).surely_exists()
         {
             return Ok(());

@@ -32,6 +32,8 @@ impl Engine {
         let is_comparing = self.scrubs.folder_check.is_some();
         let is_running =
             self.scrubs.ordered.as_ref().is_some_and(|report| !report.done && report.kind >= kind);
+        // A second order joins the first, since beginning again would drop the findings that its client waits for. A
+        // running scrub that checks less is replaced, or an `fsck` would report success without its checks.
         if !is_comparing && !is_running {
             // The worker reads committed rows.
             self.index.commit()?;
@@ -113,6 +115,7 @@ impl Engine {
                 name.as_bytes().starts_with(b"t.") || content_of_whole(&name).is_some();
             // A write into a database may be reading the file, and a *stranded* one waits for another try to move it to
             // quarantine.
+            // The report would invite the admin to remove a file that is in use, or has an edit.
             if !is_the_workers
                 && !self.inbound.database_writes.reads(&name)
                 && !self.inbound.stranded.contains_key(&name)

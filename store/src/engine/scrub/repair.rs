@@ -147,6 +147,8 @@ impl Engine {
         let (Some(found), Some(seen), Some(base)) = (row.content(), &row.seen, &row.base) else {
             return false;
         };
+        // With another base, the row has only just read the rotten bytes, and they still have to be hidden. Without the
+        // second test, every unchanged file would count as rotten.
         seen.body.as_ref() == Some(&base.view.body)
             && (found == UNREADABLE || self.scrubs.known.sound_content(&seen.stat, found).is_some())
     }
@@ -177,6 +179,8 @@ impl Engine {
     pub(super) fn retry_repairs(&mut self) -> Result<(), Fatal> {
         for (id, (mut file, found)) in std::mem::take(&mut self.scrubs.rotten) {
             // A row without a content is being read, and may turn out unchanged.
+            // It may also have the sound content or the rotten hash. Any third content, or another inode, size or
+            // modification time, is an edit, and leaves nothing to repair.
             let is_same = |row: &Placed| {
                 row.content().is_none_or(|content| content == file.content || content == found)
                     && row.seen.as_ref().is_some_and(|seen| seen.stat.same_content_hint(&file.stat))
@@ -235,6 +239,8 @@ impl Engine {
         let Some(row) = self.row(file.row)? else { return Ok(None) };
         let (Some(seen), Some(base)) = (&row.seen, &row.base) else { return Ok(None) };
         // The placing would undo a change of the content that the log does not have yet.
+        // The row must still expect the sound content, that content must be its base and not an unsent edit, and the
+        // file must not have been written or replaced since its rot was found.
         let is_unedited = row.content() == Some(file.content)
             && seen.body.as_ref() == Some(&base.view.body)
             && seen.stat.same_content_hint(&file.stat);
@@ -253,6 +259,8 @@ impl Engine {
             return Ok(None);
         }
         // A program that has it open would go on with the old inode.
+        // Its further writes would miss the repaired file. A running service may have any of its files open, so its
+        // whole directory waits.
         if self.runs_service_at(&file.path) || self.sightings.open_for_writing.contains(&file.path)
         {
             return Ok(None);

@@ -27,6 +27,7 @@ impl Engine {
     ) -> Result<Option<Blocker>, Fatal> {
         let (Some(content), Some(seen)) = (row.content(), &row.seen) else { return Ok(None) };
         // It is not decided yet whether its bytes are rot or an edit.
+        // A suspicion about another content is outdated: the file was edited since, and that edit must not wait.
         if self.scrubs.suspects.get(id).is_some_and(|suspect| suspect.expected == content) {
             return Ok(Some(Blocker::Corrupt));
         }
@@ -49,6 +50,7 @@ impl Engine {
     pub(in crate::engine) fn note_new_name(&mut self, id: LocalId, row: &Placed) {
         let body = row.seen.as_ref().and_then(|seen| seen.body.as_ref());
         if let Some(content) = body.and_then(large_content)
+            // If the base has this content, the log has it for this row already, and a deletion cannot take it away.
             && row.base.as_ref().map(|base| &base.view.body) != body
         {
             if self.scrubs.new_names.len() >= ROTTEN_MAX {
@@ -68,6 +70,7 @@ impl Engine {
     ) -> Result<Option<LocalId>, Fatal> {
         let Some(content) = large_content(body) else { return Ok(None) };
         let Some(&id) = self.scrubs.new_names.get(&content) else { return Ok(None) };
+        // The row has no pending change any more, so nothing would ever end the wait.
         if !self.pending.is_unsettled(id) {
             self.scrubs.new_names.remove(&content);
             return Ok(None);
@@ -80,6 +83,8 @@ impl Engine {
         };
         // If the new name waits for anything but its content, that may in turn wait for the deletion, and neither would
         // go.
+        // The waits that are listed end without the deletion: the transfer, a look of the watcher, the turn in the
+        // outbox (`None`), a majority for the content, and the verdict on corrupt bytes or their sound copy.
         let is_blocked = self.pending.reason(id).is_some_and(|reason| {
             !matches!(
                 reason,
@@ -90,6 +95,7 @@ impl Engine {
         });
         let waits = is_on_its_way
             && !is_blocked
+            // If the new name was edited since, it no longer needs the old bytes.
             && self.row(id)?.and_then(|row| row.content()) == Some(content);
         Ok(waits.then_some(id))
     }
@@ -101,6 +107,7 @@ impl Engine {
         {
             self.sightings.left_out.remove(&path);
         }
+        // A row that was put aside counts as refused, and no event would have it compared again.
         if self.pending.is_refused(id) { self.settle(id) } else { Ok(()) }
     }
 

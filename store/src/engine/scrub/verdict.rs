@@ -139,10 +139,13 @@ impl Engine {
         found: ContentId,
     ) -> Result<bool, Fatal> {
         let (Some(content), Some(seen)) = (row.content(), &row.seen) else { return Ok(false) };
+        // Another inode, size or modification time shows an ordinary edit, which a repair must not undo.
         if content == found || !seen.stat.same_content_hint(stat) {
             return Ok(false);
         }
         // A write in the same tick as the last one keeps the times, and its event may still be on its way.
+        // That is excluded if the two times differ (`shows_writes`), since a write makes them equal, or if they are
+        // old.
         if !shows_writes(&seen.stat) && !is_long_unchanged(&self.disk.folder, &seen.stat) {
             return Ok(false);
         }
@@ -313,6 +316,7 @@ impl Engine {
             return Ok(RotVerdict::Edit);
         }
         // `ln a b; rm a` moves the change time without an event for `b`, and so does `ln b c`. Waiting for one is useless.
+        // With a risk, the name that came or went may have been used for a write, so the change is not excused.
         let has_other_names = risk.is_none() && now.nlink != known.nlink;
         let is_unchanged =
             now.same_to_ctime(&known) || (has_other_names && now.same_content_hint(&known));
@@ -321,6 +325,7 @@ impl Engine {
         }
         // The only risk left is a write through another name. That raises no event if the name is outside the folder.
         let is_known = self.scrubs.known.sound_content(&now, suspect.found).is_some();
+        // Such a write is excluded if the bytes are exactly those of known rot, or if all names are watched.
         let is_rot = risk.is_none() || is_known || self.has_all_names(&now, suspect.expected)?;
         Ok(if is_rot { RotVerdict::Rot } else { RotVerdict::Edit })
     }

@@ -142,6 +142,8 @@ impl Engine {
         let is_in_doubt = mover.is_some() && found.body.is_none();
         // The mass-deletion check holds deletions only if nothing takes the place of the files.
         self.note_arrival();
+        // A directory was renamed if a row had its inode. One from outside the folder has no row, so only the event
+        // `MOVED_HERE` tells it from one that `mkdir` made.
         let is_moved_directory =
             found.stat.kind == Kind::Directory && (mover.is_some() || hint.has(Hint::MOVED_HERE));
         self.took_name(parent, name, occupant, mover, found, hint)?;
@@ -173,7 +175,9 @@ impl Engine {
             // A directory is involved, so the occupant does not stand for the new entry: the old directory may be found
             // elsewhere with all its contents, and the new one may bring its own. If the occupant is not found, that is
             // settled when the new entry is proposed. The exception is an occupant that is known to be deleted and is
-            // followed by a new inode: there is nothing to wait for, and the next case reuses its row.
+            // followed by a new inode: there is nothing to wait for, and the next case reuses its row. A mover never
+            // gives up its row here: its rename would be lost, and a directory's contents would be sent again as new
+            // files.
             (Some((other, there)), mover)
                 if (found.stat.kind == Kind::Directory || was_directory(&there))
                     && (mover.is_some() || !was_deleted(&there, hint)) =>
@@ -220,6 +224,7 @@ impl Engine {
         let row = id.map_or(Ok(None), |id| self.row(id))?;
         let seen = row.and_then(|row| row.seen);
         let stat = found.stat;
+        // No row has this directory, so there are no rows of its contents either.
         if !seen.is_some_and(|seen| seen.stat.same_inode(&stat)) {
             self.owe_list(&stat);
         }
@@ -289,6 +294,10 @@ impl Engine {
         if known.is_some_and(is_no_older) {
             return false;
         }
+        // For an inode that the row lacks (`known` is `None`), it is enough that it still has the name: the engine has
+        // not replaced it. For the row's own inode, the look contradicts the row without being newer. It counts only if
+        // the disk shows that very state, or it would undo what the engine has set since. If the disk cannot be asked,
+        // the look counts as stale.
         !self
             .look(parent, name)
             .is_surely(|now| now.same_inode(found) && (known.is_none() || is_as_found(now)))
@@ -310,6 +319,7 @@ impl Engine {
         name: &Name,
     ) -> Result<bool, Fatal> {
         let Some((id, row)) = self.row_at(parent, name)? else { return Ok(false) };
+        // A row without a body has not been read, so it needs the look even if nothing has changed.
         let Some(seen) = row.seen.filter(|seen| seen.body.is_some()) else { return Ok(false) };
         let now = self.look(parent, name);
         // A *racy* file changed just before the last stop, so equal times do not prove that it has the same bytes.
@@ -323,6 +333,7 @@ impl Engine {
         let Some(id) = known else {
             // The old name may have been reported first. While that deletion is not decided, it can become a rename.
             return Ok(match self.gone_as(stat)? {
+                // No row can be its own directory, and a row that had this very name was not renamed.
                 Some((id, row)) if id != parent && (row.parent, &row.name) != (parent, name) => {
                     Mover::Row(id, Box::new(row))
                 }
@@ -337,7 +348,9 @@ impl Engine {
             return Ok(Mover::Nobody);
         }
         if (row.parent, &row.name) == (parent, name) {
-            // It is back where another thing took its name (two directories exchanged twice).
+            // It is back where another thing took its name (two directories exchanged twice). Such a row is "nameless".
+            // Only as a mover does it claim the name again; otherwise its directory would get a second row, and the
+            // first would count as deleted.
             let has_lost_it = self.tables()?.is_nameless(id)?;
             return Ok(if has_lost_it { Mover::Row(id, Box::new(row)) } else { Mover::Nobody });
         }
@@ -348,11 +361,13 @@ impl Engine {
         let still_there = match self.dir(row.parent).and_then(|dir| dir.look(&row.name).known()) {
             Ok(old) => old.is_some_and(|old| old.same_inode(stat)),
             // The former directory cannot be read, or its own rename is not reported yet. A file with a single name has
-            // moved here for sure. One with several may still have the old name, and must not lose it.
+            // moved here for sure. One with several may still have the old name, and must not lose it. A directory
+            // always has a single name, whatever its link count says.
             Err(_) => stat.kind != Kind::Directory && stat.nlink > 1,
         };
         if still_there && (stat.kind == Kind::Directory || stat.nlink == 1) {
             // It has only one name. A second row for it would make its attributes and entries compete with their own.
+            // So unless the new name surely shows it too, it was renamed back after the look.
             let here = self.look(parent, name);
             if !here.is_surely(|here| here.same_to_ctime(stat)) {
                 return Ok(Mover::MovedBack);
@@ -394,12 +409,15 @@ impl Engine {
             && body != old.body
             && self.suspects_rot(id, &row, content, hint)?
         {
+            // The look is dropped, but a row with pending work may have been waiting for it, and must be compared all
+            // the same.
             return if self.pending.is_unsettled(id) { self.settle(id) } else { Ok(()) };
         }
         if unchanged && has_same_attributes && body == old.body {
             // There was a writer, or a change through another hard link, yet the times are the same. A program can
             // restore them, so the file is queued to be read. Databases are exempt: each reader closes one like a
             // writer, and a commit shows in its times or in its write-ahead log.
+            // If the watcher has read the file, the equal hash has answered this already.
             if !was_read
                 && hint.has(Hint::WROTE.with(Hint::LINKED))
                 && !self.is_database(Some(id))?
@@ -412,9 +430,11 @@ impl Engine {
             if !was_read && self.lifecycle.racy.has(id, &old) {
                 return self.read_racy(id, row);
             }
-            // A file that was not read when the former run ended is read now.
+            // A file that was not read when the former run ended is read now. One without a base is not in the log, and
+            // the former run's outbox is gone, so it has to be queued again.
             let is_known = row.base.is_some() && old.body.is_some();
-            // A suspect has yet to be judged after a power outage.
+            // A suspect has yet to be judged after a power outage. A row with pending work (`is_unsettled`) may be
+            // waiting for this very look. Any other row is passed over, since comparing it would find nothing.
             let settled = is_known && !self.pending.is_unsettled(id) && !self.is_suspect(&row);
             if !settled {
                 self.settle(id)?;

@@ -38,7 +38,8 @@ impl AttributeReview {
         }
     }
 
-    /// Whether a walk of the whole folder is under way, and has to read the attributes of this file.
+    /// Whether a walk of the whole folder is under way, and has to read the attributes of this file. Outside such a
+    /// walk the events tell of each change, and for a file with an older change time the read would be wasted.
     pub(super) fn covers(&self, stat: &Stat) -> bool {
         self.walk_began.is_some() && self.since.is_some_and(|since| stat.ctime >= since)
     }

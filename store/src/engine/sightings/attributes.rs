@@ -63,6 +63,8 @@ impl EarlyReads {
 
     /// Whether the file had these attributes before it was examined too. Forgets the earlier read.
     fn confirm(&mut self, examined: &Stat, attached: &ReplicatedAttributes) -> bool {
+        // The earlier read must be of this file, since inode numbers are reused. And it must be no later than the look:
+        // only two equal reads with the look between them say what held at the look.
         self.0.remove(&examined.ino).is_some_and(|(stat, earlier)| {
             stat.same_inode(examined) && stat.ctime <= examined.ctime && earlier == *attached
         })
@@ -94,14 +96,19 @@ impl From<FolderError> for AttributesUnknown {
 /// An access list must not be combined with other bytes or another mode than its own: other hosts could open the file
 /// to users who never had access here. `is_known` says that the attributes are those that the file had before.
 fn applies_to(examined: &Stat, now: &Stat, read: &ReplicatedAttributes, is_known: bool) -> bool {
+    // An access list shows in two ways: as the rights of the owning group, which the mode then lacks (`group`), and as
+    // entries for other accounts.
     if read.group.is_none() && !read.xattrs.has_lists() {
         // There is no list now. But group bits that have gone since may have been the mask of a list that was removed.
         // Without that list, they would be rights of the owning group.
         return examined.mode & !now.mode & GROUP_BITS == 0;
     }
     match now.kind {
-        // A directory has no bytes, and its change time moves with each new entry.
+        // A directory has no bytes, and its change time moves with each new entry. So only its mode has to fit the
+        // list.
         Kind::Directory => now.mode == examined.mode,
+        // Either the file has not changed since the look, or the list is not new. Without the second case, a file with
+        // a list that grows all the time would never be sent.
         _ => now.same_to_ctime(examined) || is_known,
     }
 }
@@ -169,6 +176,7 @@ impl Engine {
             && let Some(own) = own
         {
             // Attributes that may not be read are not removed. Access lists need no permission, so they are read anew.
+            // Without the former ones, a denied read would delete the attributes on all other hosts.
             found.kept.xattrs = own.xattrs.with_lists(&Lists::default()).0;
         }
         let known = own.or(known);
@@ -184,7 +192,9 @@ impl Engine {
             return Err(AttributesUnknown::Changed);
         }
         let attached = if own.is_some() || known.is_some_and(|known| known.xattrs.has_lists()) {
-            // The log's lists may name accounts that this host lacks. Their absence on this disk is no edit.
+            // The log's lists may name accounts that this host lacks. Their absence on this disk is no edit. Sending it
+            // would take those accounts' access away on the other hosts. That holds for an inode with a past (`own`),
+            // and for a new inode at a name that had lists, since an editor saves by replacing the file.
             self.with_unknown(attached, stat, known)
         } else {
             // A new entry has its lists from its directory, so their numbers mean the same accounts as there.

@@ -29,6 +29,7 @@ impl Engine {
         id: FileId,
         refused: WaitReason,
     ) -> Placing<()> {
+        // Only "permission denied" can come from a directory's mode. For any other error, opening it would not help.
         let is_refused = matches!(
             &refused,
             WaitReason::Blocked(FolderError::Blocked { errno: rustix::io::Errno::ACCESS, .. })
@@ -94,6 +95,7 @@ impl Engine {
         row.seen =
             Some(closed.clone().with_stat(stat).placed_with(&closed.attributes(), &closed.xattrs));
         self.set_row(id, Some(&row))?;
+        // A crash must find this row, so it is in the journal before the mode changes.
         self.flush_journal()?;
         if dir.set_own_mode(open).is_ok() {
             return Ok(Some(closed));
@@ -108,6 +110,7 @@ impl Engine {
     fn close_directory(&mut self, id: LocalId, closed: &Seen) -> Result<(), Fatal> {
         let (Some(mut row), Ok(dir)) = (self.row(id)?, self.dir(id)) else { return Ok(()) };
         let Some(seen) = row.seen.take() else { return Ok(()) };
+        // The placing has given this very directory a new mode from the log. The former one would undo that.
         if seen.attributes().mode != closed.attributes().mode {
             return Ok(());
         }
@@ -137,6 +140,7 @@ impl Engine {
         let (Some(seen), Some(base)) = (&row.seen, &row.base) else { return Ok(()) };
         let body = &base.view.body;
         let Body::File { size, .. } = *body else { return Ok(()) };
+        // Another size shows that it lacks the log's content, even though it cannot be read.
         let is_closed = now.is_surely(|now| now.mode & OWNER_READS == 0 && now.size == size);
         if self.lifecycle.suspects.contains(&base.id) && !is_closed {
             // A power outage may have damaged it, so it is not in place until a read succeeds. If its own mode forbids
@@ -149,11 +153,13 @@ impl Engine {
         if now.kind != Kind::File || !seen.stat.same_inode(&now) {
             return Ok(());
         }
-        // Only permissions count as changed. The change time of zero makes the next successful look read the file.
+        // Only permissions count as changed. The change time of zero makes the next successful look read the file. Size
+        // and modification time stay those of the base, or a time would be sent for bytes that nobody has read.
         let mtime = base.view.attributes.mtime;
         let ctime = Time::default();
         let stat = Stat { size, mtime, ctime, ..now };
-        // With an access list, the mode alone does not say what the owning group may do.
+        // With an access list, the mode alone does not say what the owning group may do. If the list cannot be read,
+        // nothing is sent, since the mode could give that group more rights on the other hosts.
         let Ok(read) = self.read_attributes(parent, name, &now, Some(seen)) else {
             return Ok(());
         };

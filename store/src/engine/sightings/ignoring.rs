@@ -5,6 +5,9 @@
 //! level 9 for good, it is dormant: its changes are not taken in, changes of the log are not placed, and its row stays
 //! as it was. When a rule goes, disk and log are compared like at a start after a stop.
 //!
+//! The cluster's *level* says which features all of its nodes have. Before level 9, some of them could not apply the
+//! operation that takes a file out of the tree.
+//!
 //! A rule matches paths. A file of this disk is judged by its path here, a file of the log by its path there. The two
 //! differ only while a rename is under way:
 //!
@@ -187,7 +190,8 @@ impl RuleChange {
 
 impl IgnoreRules {
     /// Whether no ignore file, pin or unfinished search can ignore a path, so that callers can skip all checks. The
-    /// built-in rule for work files applies all the same.
+    /// built-in rule for work files applies all the same. Pins and searches count by themselves, because they outlast
+    /// the deletion of the last ignore file: skipping the checks then would send the files that it ignored.
     pub(in crate::engine) fn is_empty(&self) -> bool {
         self.files.is_empty() && !self.pins.has_names() && self.gaps.is_empty()
     }

@@ -73,7 +73,8 @@ impl Engine {
             return Ok(Some(KeptContent { content, risk: None, found: None }));
         }
         // The rest relies on having all events of the file. Until the first scan ends, it may have been written while
-        // the daemon was stopped.
+        // the daemon was stopped. `excludes_writes` says that no event of this name was missed, and that none was of a
+        // writer. Only regular files have a hash to keep.
         if now.kind != Kind::File || !excludes_writes(hint) || !self.has_scanned() {
             return Ok(None);
         }
@@ -86,14 +87,17 @@ impl Engine {
         // The last known state of the inode: from the row at this name, from the row of a former name or hard link, or
         // from the memory of a row that has lost the file already.
         let (known, doubt) = match own.or(other.as_ref()) {
-            // The content of a database includes its write-ahead log, which stays at the old name.
+            // The content of a database includes its write-ahead log, which stays at the old name. So the file at the
+            // new name may lack commits that the known hash includes.
             Some((id, _)) if own.is_none() && self.databases.has(*id) => return Ok(None),
             Some((id, row)) => (self.certain_content(*id, row), self.scrubs.doubts.risk(*id)),
             None => (self.sightings.renamed_away.get(now), None),
         };
         let Some((before, content)) = known else { return Ok(None) };
         let elsewhere = other.and_then(|(id, row)| self.certain_content(id, &row));
-        // A change through another name was taken in there, or was the repair of that name.
+        // A change through another name was taken in there, or was the repair of that name. That row must have the
+        // current change time, or it has missed a later change. And it must have the same content, or the change was a
+        // write.
         let is_known_by_other_name = elsewhere.is_some_and(|(other_stat, other_content)| {
             other_stat.same_to_ctime(now) && other_content == content
         });
@@ -104,7 +108,11 @@ impl Engine {
             && (is_known_by_other_name
                 || self.sightings.renamed_away.explains_lost_names(&before, now)
                 || self.is_known_unreadable(now));
+        // A file with further hard links may have been written through one of them without an event here. An earlier
+        // `doubt` stays too, or the read that it asks for would be lost.
         let risk = remaining_risk(&before, now, hint).max(doubt);
+        // `is_explained` holds if size and modification time are the same, no link was lost, and a rename, a new link
+        // or a call like `chmod` accounts for the change time.
         let is_kept = is_known || is_explained(&before, now, hint);
         Ok(is_kept.then_some(KeptContent { content, risk, found: None }))
     }
@@ -119,7 +127,8 @@ impl Engine {
         let Some((id, row)) = occupant else { return Ok(None) };
         let Some((before, content)) = self.certain_content(*id, row) else { return Ok(None) };
         let events = Hint::WROTE.with(Hint::HOT).with(Hint::CREATED).with(Hint::MOVED_HERE);
-        // With one of these events, more has happened at this name than a link elsewhere.
+        // With one of these events, more has happened at this name than a link elsewhere. `is_newly_linked` asks for
+        // the same inode, size and modification time with a higher link count.
         if !now.is_newly_linked(&before) || hint.has(events) {
             return Ok(None);
         }
@@ -155,6 +164,8 @@ impl Engine {
         now: &Stat,
     ) -> bool {
         let Some((before, content)) = self.certain_content(id, row) else { return false };
+        // Only a change that is queued or in flight (`is_ahead`) has a place to lose. Reading a large file would hold
+        // up the engine. Another size or modification time shows a write, so no read is needed.
         self.pending.is_ahead(id)
             && now.size <= INLINE_BYTES_MAX
             && before.same_content_hint(now)
@@ -166,13 +177,16 @@ impl Engine {
     fn content_while_gone(&self, now: &Stat, hint: Hint) -> Result<Option<ContentId>, Fatal> {
         // The change time is stored only if the file had the content of its base when it vanished.
         let gone = self.deletions.held.gone.get(&now.ino);
+        // Another change time, or the event of a writer, means that it may have been edited since.
         if gone.is_none_or(|(_, _, ctime)| *ctime != Some(now.ctime))
             || hint.has(Hint::WROTE.with(Hint::HOT))
         {
             return Ok(None);
         }
         // A second write within one tick of the clock leaves the times as they are, and its event may still come. The
-        // first scan needs no such caution: it reads those files again anyway.
+        // first scan needs no such caution: it reads those files again anyway. Nor is it needed if the two times differ
+        // (`shows_writes`), since a write would have made them equal, or if they are so old that any event would have
+        // come (`is_long_unchanged`).
         if self.has_scanned() && !shows_writes(now) && !is_long_unchanged(&self.disk.folder, now) {
             return Ok(None);
         }
@@ -193,6 +207,8 @@ impl Engine {
         name: &Name,
         hint: Hint,
     ) -> Result<(), Fatal> {
+        // A rename (`PAIRED`) loses no name. And this name vouches for the others, so it must not have missed a write,
+        // be unread, or await a read because of a writer: the other names would keep the old hash, and lose the edit.
         if hint.has(Hint::WENT)
             && !hint.has(Hint::PAIRED)
             && excludes_writes(hint)
@@ -217,7 +233,8 @@ impl Engine {
             return Ok(None);
         };
         let Some(row) = self.row(id)?.filter(|row| has_inode(row, stat)) else { return Ok(None) };
-        // Only a name whose events are taken in can vouch for the file.
+        // Only a name whose events are taken in can vouch for the file. A row in quarantine or at an ignored path may
+        // have missed a write.
         let is_watched = row.parent != LocalId::QUARANTINE && !self.is_ignored_row(id, &row)?;
         Ok(is_watched.then_some((id, row)))
     }
@@ -254,6 +271,8 @@ impl Engine {
         self.note_new_name(id, &row);
         // A large file is normally offered to the other nodes when it is read. This new link is not read, so it is
         // offered here, and later changes do not overtake it.
+        // A small file travels inside its proposal. A row that is not queued is not to be sent now, one that is on
+        // offer needs no second offer, and nothing is offered while a halt stops proposals.
         if row.base.is_none()
             && stat.size > INLINE_BYTES_MAX
             && self.pending.is_queued(id)
@@ -273,6 +292,8 @@ impl Engine {
         name: &Name,
         hint: Hint,
     ) -> Result<(), Fatal> {
+        // Without both events it has left the folder or not moved at all, and no new name will ask for the hash. A
+        // doubt belongs to the row and would not go along, so the new name would trust an unchecked hash.
         if hint.has(Hint::WENT)
             && hint.has(Hint::PAIRED)
             && excludes_writes(hint)
@@ -319,7 +340,8 @@ impl Engine {
         let known = occupant.as_ref().and_then(|(id, row)| self.certain_content(*id, row));
         let is_as_known = known.is_some_and(|(known, _)| known.same_to_ctime(&stat))
             && !hint.has(Hint::WROTE.with(Hint::HOT));
-        // It may hold an edit, which a repair from another host would overwrite.
+        // It may hold an edit, which a repair from another host would overwrite. So it must be unchanged and without
+        // the event of a writer, or have only a change that lets it keep its hash.
         if !is_as_known && self.content_to_keep(&stat, occupant.as_ref(), hint)?.is_none() {
             return Ok(false);
         }

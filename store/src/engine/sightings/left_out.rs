@@ -124,7 +124,9 @@ impl AllLeftOut {
         }
     }
 
-    /// Whether a path is left out until it can be listed.
+    /// Whether a path is left out until it can be listed. Both reasons come from a failure to open or list it, which a
+    /// successful `stat` does not disprove. If a look ended them, `status` would hide that the entries are not
+    /// replicated.
     pub(in crate::engine) fn waits_for_list(&self, path: &RelPath) -> bool {
         matches!(self.paths.get(path), Some(LeftOut::Unlisted(_) | LeftOut::Mounted))
     }
@@ -164,7 +166,8 @@ impl AllLeftOut {
         due
     }
 
-    /// Keeps the paths for which `keeps` holds. It is also told whether a path is known to be a directory.
+    /// Keeps the paths for which `keeps` holds. It is also told whether a path is known to be a directory. An ignore
+    /// rule such as `build/` needs that, and only a failed listing proves it.
     pub(in crate::engine) fn retain(&mut self, keeps: impl Fn(&RelPath, bool) -> bool) {
         self.paths.retain(|path, why| keeps(path, matches!(why, LeftOut::Unlisted(_))));
     }

@@ -92,7 +92,9 @@ impl Engine {
         // torn.
         let found = match self.saw_database(parent, name, seen, hint)? {
             observation::Seen::Gone | observation::Seen::ParentGone => return Ok(()),
-            // The look is older than the loss of its directory. No later report would remove the path.
+            // The look is older than the loss of its directory. No later report would remove the path. These two kinds
+            // would put it on a list for `status`, without a check of the disk. A directory is lost if its row has no
+            // `stat`; the top of the folder never is.
             observation::Seen::Busy(_) | observation::Seen::Unreadable(_)
                 if parent != LocalId::ROOT && self.seen_stat(parent)?.is_none() =>
             {
@@ -125,7 +127,8 @@ impl Engine {
                 self.saw_directory_time(parent, name, &stat, hint)?;
                 let found = ObservedEntry::new(stat, Some(Body::Directory), None);
                 // The watcher lists a directory that is new or that a walk has found. Any other may have been renamed,
-                // and the rows may lack its contents.
+                // and the rows may lack its contents. A hint sums up several events, so with `MOVED_HERE` it may be a
+                // renamed one whatever else the hint says.
                 let is_listed = hint.has(Hint::CREATED) || hint.has(Hint::SCANNED);
                 if !is_listed || hint.has(Hint::MOVED_HERE) {
                     return self.directory_arrived(parent, name, found, path, hint);
@@ -177,6 +180,7 @@ impl Engine {
         path: RelPath,
         stat: &Stat,
     ) -> Result<(), Fatal> {
+        // It no longer has the name, or that is unknown. `status` would list a path that may be a plain file by now.
         if self.is_stale(parent, name, stat, None) {
             return self.look_anew(parent, name);
         }
@@ -223,7 +227,9 @@ impl Engine {
                 self.forget_if_absent(parent, &name, path)?;
             }
             // A single deletion may be the first half of `rm current; ln -s NEW current`. The name must not be missing
-            // on the other hosts in between.
+            // on the other hosts in between. `LONE` says that no other deletion came shortly before it.
+            // `awaits_successor` picks the files whose successor may be slow to arrive, such as symlinks and large
+            // files, and deletes them only after a short wait.
             if hint.has(Hint::LONE) && self.awaits_successor(parent, &name)? {
                 return Ok(());
             }
@@ -285,6 +291,8 @@ impl Engine {
     ) -> Result<(), Fatal> {
         let (directory, known) = self.resolve_renamed_directory(directory, ino)?;
         let directory = &directory;
+        // The walk began before the watcher had the rule. An ignored directory gets no row, so `look_above` would ask
+        // for another walk in vain.
         if self.ignored_here(directory, true)?.is_some() {
             return Ok(());
         }
@@ -308,6 +316,8 @@ impl Engine {
     /// not enough for a file that changed just before the last stop (`racy`) or since the last walk began (`review`): a
     /// second change within one tick of the clock would not show.
     fn stands_as_agreed(&self, id: LocalId, seen: &Seen, stat: &Stat) -> bool {
+        // A row without a body has yet to be read, which only a look brings about. `is_settled` is also false while
+        // files await their judgement after a power outage.
         seen.body.is_some()
             && is_unchanged(seen, stat)
             && !self.lifecycle.racy.has(id, seen)
@@ -379,6 +389,7 @@ impl Engine {
         let Some(parent) = self.directory_seen(known)? else {
             // It could be listed, but a look at it failed or found something else. Or it is gone since.
             if self.ignored_here(path, true)?.is_none() {
+                // A look can give it its row. An ignored directory never gets one.
                 self.ask_watch(WatchRequest::Examine(path.clone()));
             }
             return Ok(());
@@ -411,6 +422,7 @@ impl Engine {
                 if names.binary_search(&name).is_ok() {
                     continue;
                 }
+                // `knows_order` is false during the first walk, and during the walk after lost events.
                 if !self.knows_order() && self.is_directory(id)? {
                     // This walk makes up for unseen events, so the directory may have been renamed. Its rows stay until
                     // the walk ends: files that cannot be read under the new name would otherwise be deleted on all

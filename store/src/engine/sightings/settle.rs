@@ -88,6 +88,7 @@ impl Engine {
         let decision = reconcile(agreed.as_ref(), row.base.as_ref(), actual.as_ref());
         // A part that changed alike here and in the log, such as the mode, goes into the base now. Otherwise it would
         // count as a local edit, and undo a later change of the log. While the log is replayed, equality is chance.
+        // Only with these two decisions can some parts be equal while others differ; `Adopt` takes all of them anyway.
         if matches!(decision, Decision::Propose(_) | Decision::Place(_))
             && self.is_live()
             && let (Some(agreed), Some(base), Some(actual)) = (&agreed, &mut row.base, &actual)
@@ -96,6 +97,8 @@ impl Engine {
             self.set_row(id, Some(&row))?;
         }
         self.pending.unqueue(id);
+        // The file is back, or the log has deleted it too. An earlier deletion must not stay in the mass-deletion
+        // check.
         if decision != Decision::Delete {
             self.pending.forget_deletion(id);
         }
@@ -165,7 +168,8 @@ impl Engine {
             Decision::Nothing => self.outbound.data.remove(id),
             Decision::Forget => self.set_row(id, None)?,
             // The log is being replayed and may be far behind this disk. If both are equal now, that is chance and
-            // makes no common version. All rows are compared once the log has caught up.
+            // makes no common version. All rows are compared once the log has caught up. Otherwise an edit that brought
+            // back old contents would get that old version as its base, and the following entries would overwrite it.
             Decision::Adopt if !self.is_live() => {}
             Decision::Adopt => self.adopt(id, row)?,
             Decision::Create | Decision::Propose(_) | Decision::Delete => {
@@ -192,6 +196,8 @@ impl Engine {
             }
             // This host has joined again with its old folder, and nothing says which entry has outdated this file. So
             // no `wait` for any entry may succeed before it is placed.
+            // `is_superseded` marks the made-up base of a file that is neither an edit nor the log's current version.
+            // With a real base, the entry that changes the file says since when it waits.
             Decision::Place(_) | Decision::Remove
                 if self.adopts_former()
                     && let Some(base) = &row.base
@@ -268,6 +274,8 @@ impl Engine {
             return self.await_look(id, row, self.clock.now_ms + LOOK_MS);
         }
 
+        // An SQLite database that is in use may be torn or lack commits, so it is read only through a consistent copy,
+        // however small it is. For the same reason it is never just hashed in place.
         let is_database = self.needs_database_copy(row);
         if !is_database {
             // It is read as a plain file, so former copies of it as a database say nothing about its content.
@@ -288,6 +296,8 @@ impl Engine {
             {
                 return Ok(());
             }
+            // This host has joined with files, and nothing may be sent until it is known what the operator wants done
+            // with them.
             if self.awaits_adoption_decision() {
                 // Its offer could not be proposed, and would keep a slot that the reading of an existing file needs.
                 let at_ms = self.clock.now_ms + LOOK_MS;
@@ -320,7 +330,9 @@ impl Engine {
         if self.may_be_known(id, row)? {
             return Ok(true);
         }
-        // In a directory of another writer, a change is taken back once its program has closed the file.
+        // In a directory of another writer, a change is taken back once its program has closed the file. It is never
+        // sent, so the hash is all that is needed. Without `is_closed`, the hash could lead to taking the file from a
+        // program that still writes to it.
         Ok(is_closed && self.fence_around(row)?.is_some())
     }
 }

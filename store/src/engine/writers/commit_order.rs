@@ -114,8 +114,11 @@ impl Engine {
         let Some((number, round)) = known.and_then(|(round, _)| order.rounds.get_key_value(round))
         else {
             let kind = match row.seen {
+                // A deletion. Sent first, it would leave the log's database with a row for the file.
                 None => Awaited::Databases,
+                // Sent first, it could have rows for files that the log lacks.
                 Some(_) if self.is_database(Some(id))? => Awaited::Files,
+                // It removes the former file from the log, as a deletion does.
                 Some(_) if is_successor => Awaited::Databases,
                 // An ordinary file waits for nothing.
                 Some(_) => return Ok(false),
@@ -137,6 +140,8 @@ impl Engine {
                 continue;
             }
             // A change is atomic, so a row in the same draft is early enough, if that version has all that is awaited.
+            // One that was read before the round began (not `is_read_after`) does not: an older copy of a database may
+            // still have the row of the deleted file.
             let goes_along = is_drafted(*other) && self.is_read_after(*other, *number);
             if !goes_along && self.is_unsent(*other, round.kind)? {
                 return Ok(true);
@@ -168,8 +173,9 @@ impl Engine {
             .filter(|round| round.kind == Awaited::Files)
             .and_then(|round| round.unsent.as_ref());
         for &file in files.into_iter().flatten() {
-            // It has to be ready to go and not blocked, or it would hold the database up. One that the database cannot
-            // name must stay: it would replace a file that this version still names.
+            // It has to be ready to go (`is_queued`) and not blocked for an unknown time (a flush would wait for it),
+            // or it would hold the database up. One that the database cannot name must stay: it would replace a file
+            // that this version still names. Files that are no such successors go by themselves.
             if self.pending.is_queued(file)
                 && self.flush_rule(file) == FlushRule::Waits
                 && self.may_name(id, file)
@@ -214,14 +220,17 @@ impl Engine {
             Awaited::Files => {
                 // A file that not even a flush waits for, such as an open one, may never be complete.
                 self.flush_rule(id) == FlushRule::Waits
-                    // Nor may one that keeps growing.
+                    // Nor may one that keeps changing, such as a log; only those have a `due_ms`. Waiting for either
+                    // could keep the database unsent for ever.
                     && self.contents.changing.due_ms(id).is_none()
-                    // These two may wait for a database themselves, which would be a cycle.
+                    // These two may wait for a database themselves, which would be a cycle: another database that waits
+                    // for files, and a directory whose change needs deletions first.
                     && !self.is_ordered_database(id)
                     && !self.waits_for_deletions(id)
             }
             Awaited::Databases => {
-                // A change that the log refuses would hold the deletion up for ever.
+                // A database with a copy on its way is unsent even if its row has no pending work (`is_unsettled`). A
+                // change that the log refuses would hold the deletion up for ever.
                 self.has_copy(id) || (self.pending.is_unsettled(id) && !self.pending.is_refused(id))
             }
         })
@@ -241,6 +250,7 @@ impl Engine {
     pub(in crate::engine) fn is_ordered_database(&self, id: LocalId) -> bool {
         let order = &self.writers.order;
         let round = order.waiting.get(&id).and_then(|(round, _)| order.rounds.get(round));
+        // From the start of its copy it counts as one, although it joins a round only when it is queued.
         order.copies.contains_key(&id) || round.is_some_and(|round| round.kind == Awaited::Files)
     }
 
@@ -289,7 +299,9 @@ impl Engine {
         if self.has_copy(id) {
             return !self.writers.needed.is_sound(id);
         }
-        // It was read at rest. Without a commit since then, it still has all its files.
+        // It was read at rest. Without a commit since then, it still has all its files. `needs_database_copy` says that
+        // a program has used it again. That may have deleted a file which this version names, and only a copy keeps
+        // track of those.
         self.needs_database_copy(row)
     }
 

@@ -46,9 +46,12 @@ impl Engine {
         below: &RelPath,
     ) -> Result<Option<String>, Fatal> {
         let rules = self.index.rules().clone();
-        // A rule `writer` is that of a service if it has a lock.
+        // A rule `writer` is that of a service if it has a lock. Without one, no other host takes over, so none would
+        // start without its data.
         for (directory, _) in rules.writers().filter(|(_, writer)| writer.lock.is_some()) {
-            // A flush or wait for a wider path must not fail on a standby, which has no data of the service to lose.
+            // A flush or wait for the service itself has to fail on any host, or one that cannot show the data would
+            // pass as ready to take over. One for a wider path must not fail on a standby, which has no data of the
+            // service to lose. On the writer it must, or it would claim that the data is replicated.
             let counts = below.is_within(&directory)
                 || (directory.is_within(below) && self.writers.own.contains(&directory));
             if counts && let Some(why) = self.why_unreplicated(&directory)? {

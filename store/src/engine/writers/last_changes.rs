@@ -1,8 +1,9 @@
 //! Tells the standbys when the last changes of a turn are in the log, so that one can take over without losing them.
 //!
 //! A turn is the time in which one host is the writer of a service; it is named by the *token* of its lock. The
-//! service's supervisor (`pickbox own`) reports the turn as *sent* itself if it can. But it may be dead, or may have run out of time. So the daemon flushes the
-//! directory of each turn that has ended here without that report, as a client would, and then makes the report.
+//! service's supervisor (`pickbox own`) reports the turn as *sent* itself if it can. But it may be dead, or may have
+//! run out of time. So the daemon flushes the directory of each turn that has ended here without that report, as a
+//! client would, and then makes the report.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +48,8 @@ impl Engine {
                 ),
                 Some(Attempt::Asked(answer)) => match answer.try_recv() {
                     Err(TryRecvError::Empty) => Attempt::Asked(answer),
-                    // Only a successful flush shows that the log has everything.
+                    // Only a successful flush shows that the log has everything. After any other answer, the report
+                    // would let a standby take over without the last changes.
                     Ok(Answer::Flushed(_)) => {
                         let action = ServiceAction::Report(token, TurnReport::Sent);
                         let change = ServiceChange { directory, action };
@@ -70,7 +72,8 @@ impl Engine {
     }
 
     /// Whether the last turn of a service is this node's, and still has changes to send or a lock to release. Such a
-    /// node must not pause when its disk is full.
+    /// node must not pause when its disk is full, and works on a reserve instead. Otherwise a standby would take over
+    /// without the unsent changes, or only when the lock has expired.
     pub(in crate::engine) fn has_turn_to_finish(&self) -> bool {
         let records = self.index.services().all().iter();
         let own = records.filter(|record| self.writers.own.contains(&record.directory));
@@ -82,8 +85,10 @@ impl Engine {
     fn unsent_turns(&self) -> impl Iterator<Item = (Index, &RelPath)> {
         self.index.services().all().iter().filter_map(|record| {
             let turn = record.unsent()?;
-            // Before its end, the service may still write. Before the node is live, it does not compare its disk with
-            // the log. And once another host is the writer, this one's changes are set aside and can no longer be sent.
+            // Before its end, the service may still write, so the report would be false. Before the start has replayed
+            // the log (`is_live`), the turn may be long past, and the disk is not compared with the log. And once
+            // another host is the writer, this one's changes are set aside: a flush would then succeed without having
+            // sent them.
             let is_due = turn.end.is_some()
                 && self.is_live()
                 && self.writers.own.contains(&record.directory);

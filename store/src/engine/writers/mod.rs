@@ -83,7 +83,7 @@ impl Writers {
     }
 
     /// Whether a row has got a successor while this draft of a proposal was made, too late to be ordered with the
-    /// databases.
+    /// databases. Sent now, it could replace a file that the log's version of a database still names.
     pub(super) fn awaits_next_draft(&self, id: LocalId) -> bool {
         self.reused.is_undrafted(id)
     }
@@ -110,10 +110,12 @@ impl Engine {
         self.lose_needed(id)
     }
 
-    /// Whether a path is in the directory of a service that runs on this host.
+    /// Whether a path is in the directory of a service that runs on this host. A scrub does not replace a corrupt file
+    /// there, since the service would go on with the old inode.
     pub(super) fn runs_service_at(&self, path: &RelPath) -> bool {
         self.index.rules().writers().any(|(directory, writer)| {
-            // The rule outlives the lock, so it alone does not show that the service runs.
+            // The rule outlives the lock, so it alone does not show that the service runs. Both are the same on all
+            // hosts, so without `is_own` the files of a standby would never be repaired.
             let is_locked =
                 writer.lock.is_some_and(|token| self.index.locks().get(token).is_some());
             is_locked && path.is_within(&directory) && self.writers.is_own(&directory)
@@ -136,8 +138,12 @@ impl Engine {
         let own = rules.writers().filter(|(_, writer)| writer.node == name);
         let own: Vec<_> = own.map(|(path, _)| path).collect();
         let fences = Fences::against(name, rules);
+        // This node has become the writer of a directory, and its programs will build on the versions that were placed
+        // here. A power outage can take files and rows back to the last checkpoint. What those programs wrote could
+        // then pass for damage of a placed file and be replaced, or conflict with the very version that it builds on.
+        // Until the start has replayed the log (`is_live`), this run has placed nothing, and each directory would look
+        // new.
         if self.is_live() && own.iter().any(|path| !self.writers.own.contains(path)) {
-            // Otherwise a power outage could make this node forget which versions its programs began with.
             self.checkpoint_within(0);
         }
         self.follow_lags(&own);
@@ -146,7 +152,8 @@ impl Engine {
         if fences == self.writers.fences {
             return self.step_cuts(CutEvent::ServicesChanged);
         }
-        // Only a directory that still has another writer fails the next flush.
+        // Only a directory that still has another writer fails the next flush. A host sets its stale changes aside on
+        // purpose before it becomes the writer, and its flushes must not fail for that afterwards.
         self.writers.unreported.retain(|path| fences.crossed_at(path, Reach::Entry).is_some());
         self.writers.fences = fences;
         self.step_cuts(CutEvent::ServicesChanged)?;
@@ -157,7 +164,10 @@ impl Engine {
         // Only the writer can take ignored files out of the log, and this node may have become that.
         self.search_for_ignored(FileId::ROOT);
         // Changes that are waiting to be sent or approved may be behind a fence now. No event would compare them again,
-        // so that is done here, which puts them back.
+        // so that is done here, which puts them back. `is_held`: a deletion waits for the admin, and its file would
+        // stay missing until then. `is_weighing`: a deletion awaits the check for mass deletions, and could end in such
+        // a hold. `is_queued`: a change is in the outbox, and would be proposed only to be refused. A row that waits
+        // for a look, an offer or the outcome of its proposal is compared anyway when that ends.
         for id in self.pending.ids().collect::<Vec<_>>() {
             let waits = self.pending.is_held(id)
                 || self.pending.is_weighing(id)

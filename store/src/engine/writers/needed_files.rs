@@ -109,7 +109,8 @@ impl Engine {
     /// Finds out which files the copies need, when the watcher reports the moment of one. It counts for all copies in
     /// its directory.
     pub(in crate::engine) fn copy_moment(&mut self, moment: &CopyMoment) -> Result<(), Fatal> {
-        // During the first scan, or after events were lost, files may have come and gone unseen.
+        // During the first scan, or after events were lost, files may have come and gone unseen. A copy could name one
+        // that no host will ever have.
         if !self.knows_order() {
             self.spoil_copies(&RelPath::root());
         }
@@ -172,6 +173,8 @@ impl Engine {
         // A file is needed only if the log lacks it at this path. That includes a renamed one, since an upload may have
         // been sent under a temporary name. A mere edit is not, and databases do not wait for each other.
         let place = self.place_of(&row)?;
+        // A successor is needed although the log has its path, because the log's bytes there are those of the deleted
+        // file.
         let is_new = row.base.is_none_or(|base| base.view.place != place)
             || self.writers.reused.is_successor(id);
         if is_new && !self.databases.has(id) {
@@ -182,8 +185,9 @@ impl Engine {
 
     /// Spoils the copies because a file or directory existed at their moment, and no row stands for all of it.
     pub(in crate::engine) fn miss(&mut self, path: &RelPath) -> Result<(), Fatal> {
-        // SQLite's side files and ignored paths are never sent, so no copy needs them. It may be too late to learn
-        // whether the path was a file or a directory, but the patterns for files match directories too.
+        // SQLite's side files and ignored paths are never sent, so no copy needs them. They come and go all the time,
+        // and spoiling copies for them could keep the database unsent for ever. It may be too late to learn whether the
+        // path was a file or a directory, but the patterns for files match directories too.
         if !self.is_side_file(path) && self.ignored_here(path, true)?.is_none() {
             self.spoil_copies(path);
         }
@@ -224,7 +228,8 @@ impl Engine {
         Ok(lingers)
     }
 
-    /// Whether a row shows a deleted file that a copy needs.
+    /// Whether a row shows a deleted file that a copy needs. A lingering directory is not needed itself, and does not
+    /// count.
     pub(in crate::engine) fn is_lingering_file(&self, id: LocalId) -> bool {
         self.writers.needed.lingering.contains_key(&id) && self.is_needed(id)
     }
@@ -232,6 +237,8 @@ impl Engine {
     /// Whether a row is or contains a needed file whose bytes are still at hand, and has not lingered too long.
     fn can_save_copy(&self, id: LocalId, since_ms: u64) -> Result<bool, Fatal> {
         let now_ms = self.clock.now_ms;
+        // Without a limit, a file that cannot be sent would hold up both its deletion and the database, although a new
+        // copy would no longer need it.
         let all = self.writers.needed.by_database.values();
         for needs in all.filter(|needs| now_ms < since_ms + LINGER_MS + needs.spoiled_for_ms()) {
             // A file can only save itself. A directory lingers for any needed file below it.
@@ -242,7 +249,8 @@ impl Engine {
             };
             for &file in files {
                 // In these states the bytes are in memory, open for an offer, or sent. A small file leaves the queue if
-                // its bytes are not in memory.
+                // its bytes are not in memory. In any other state the deleted file would have to be read, so lingering
+                // would only delay the new copy.
                 let is_at_hand = self.pending.is_queued(file)
                     || self.pending.is_offered(file)
                     || self.pending.is_in_flight(file);

@@ -83,7 +83,7 @@ impl Engine {
                 self.fence_of(row, Reach::Tree)
             }
             // Deleting a directory concerns a writer's directory below it only if the log has that one. A rule may name
-            // a path that does not exist.
+            // a path that does not exist, and the directories above it could then never be deleted here.
             Decision::Delete if was_directory => match self.fence_of(row, Reach::Tree)? {
                 Some(fence) if self.index.resolve(&fence.path)?.is_some() => Ok(Some(fence)),
                 _ => self.fence_around(row),
@@ -103,20 +103,25 @@ impl Engine {
     ) -> Result<bool, Fatal> {
         let is_change =
             matches!(decision, Decision::Create | Decision::Propose(_) | Decision::Delete);
-        // While the start replays the log, the writers may be those of the past. All rows are compared afterwards.
+        // The other decisions send nothing, so there is nothing to take back. While the start replays the log, the
+        // writers may be those of the past, and this node could undo changes that it may send. All rows are compared
+        // afterwards.
         if !is_change || !self.is_live() {
             return Ok(false);
         }
         let refused = self.writers.refused.remove(&id);
         // The log also refuses changes that cross a fence only by their effects, which this node cannot foresee.
+        // Without `refused`, such a change would be proposed again and again.
         let Some(fence) = self.crossed_by(row, decision)?.or(refused) else { return Ok(false) };
 
         if row.seen.is_some() && self.abandoned_by(row)?.is_some() {
-            // The directory above it is gone, so this is no move, and the file has to be found first.
+            // The directory above it is gone (`abandoned_by`), so this is no move, and the file has to be found first:
+            // it cannot be kept from a path that no longer leads to it. A deleted row has no file to find.
             return self.check_directory_of(id).map(|()| true);
         }
-        // Damage from a power outage is no user's change, and is just repaired. But commits in a write-ahead log leave
-        // the time of their database alone, so they look like such damage. A database that may have side files is kept.
+        // Damage from a power outage (`suspect`) is no user's change, and is just repaired, without an alarm. But
+        // commits in a write-ahead log leave the time of their database alone, so they look like such damage. A
+        // database that may have side files is therefore set aside, or the repair would lose those commits.
         if let Some(file) = self.suspect(row)?
             && !Found::from(self.dir(row.parent))
                 .may_be(|dir| !self.side_files_of(dir, &row.name).is_empty())
@@ -136,10 +141,13 @@ impl Engine {
         Decision::Propose(parts) if parts.content == Part::Change && parts.place != Part::Change
         );
         // The daemon patches large files of a service in place. One that a crash left half patched has only blocks of
-        // the log, so there is nothing to keep or to report.
+        // the log, so there is nothing to keep or to report. A patch changes the content and never the place, so any
+        // other change is a user's.
         let is_half_patched =
             if is_in_place { self.is_half_patched(id, row)? } else { Some(false) };
         let is_by_user = is_half_patched == Some(false);
+        // `PutBackDelay` has the reasons. Only a user's change is kept. A database is awaited only if its bytes are to
+        // be kept (`has_bytes`); a move, a deletion or new attributes are merely listed.
         let delay = if !self.may(Activity::Place) {
             Some(PutBackDelay::Halted)
         } else if is_half_patched.is_none() {
@@ -182,10 +190,13 @@ impl Engine {
         // A file that cannot be examined may be a database, so it waits too.
         let Found::Present((dir, database)) = found else { return Ok(found.may_exist()) };
         if matches!(database.state(&dir).programs, Programs::Absent | Programs::ReadOnly) {
-            // No program is writing. If a dead one has left a journal, that is rolled back first, and the changed file
-            // needs another look.
+            // No program is writing: none has it open for that, or only readers use its write-ahead log, so what is
+            // kept stays current. If a dead program has left a journal, `recover` rolls that back and returns true, and
+            // the changed file needs another look.
             return Ok(recover(&dir, &database));
         }
+        // Any other program may commit at any time. The row is looked at again and again, so only the first look
+        // reports it.
         if self.writers.busy_databases.insert(id) {
             self.set_aside_row(id, row, KEPT_WHEN_CLOSED, false)?;
             self.report_set_aside(fence);
@@ -208,6 +219,8 @@ impl Engine {
         }
         self.pending.unqueue(id);
         let mut row = row.clone();
+        // Until its content is known and the disk has kept it, the file stays in quarantine as an edit, since it may be
+        // the only copy. Without a base there is no version from which it could count as unedited.
         if let Some(body) = row.seen.as_ref().and_then(|seen| seen.body.clone())
             && self.set_aside_row(id, &row, "changed", true)?
             && let Some(base) = &mut row.base

@@ -96,13 +96,16 @@ impl Engine {
             return Ok(());
         }
         let Some((id, row)) = self.row_at(parent, name)? else { return Ok(()) };
-        // A directory that was swapped with another one turns up elsewhere, with its files.
+        // A directory that was swapped with another one turns up elsewhere, with its files; `PAIRED` says that the
+        // other half of the rename is in the folder. Taken for deleted, it would spoil copies for nothing.
         let is_swapped = row.is_seen_directory() && hint.has(Hint::PAIRED);
         // The event comes only once, so a deletion that an earlier look has reported counts too.
         let is_deleted =
             (hint.shows_deletion() && !is_swapped) || self.writers.reused.outdated(id).is_some();
         if is_deleted && self.own_directory(id)?.is_some() {
             self.writers.reused.outdated.insert(id, AtName::NothingComplete);
+            // If its bytes can no longer be sent, the copies that need it are given up. They would have a row without
+            // its file.
             if !self.lingers(id)? {
                 self.lose_needed(id)?;
             }
@@ -115,7 +118,9 @@ impl Engine {
     pub(in crate::engine) fn defers_successor(&mut self, id: LocalId, kind: Kind) -> bool {
         let Some(at_name) = self.writers.reused.outdated.get_mut(&id) else { return false };
         *at_name = AtName::Successor;
-        // A directory cannot wait: its entries are reported only once, and need its row.
+        // Taking the successor in would drop the bytes of the deleted file, and so spoil the copy that needs it. If
+        // none does, there is no reason to wait. A directory cannot wait: its entries are reported only once, and need
+        // its row.
         kind != Kind::Directory && self.is_needed(id)
     }
 
@@ -131,6 +136,9 @@ impl Engine {
         let is_outdated = self.writers.reused.outdated.remove(&id).is_some();
         // The same file is at its name again. After a creation it is a new one, even if it looks the same.
         let is_back = is_unchanged && !hint.has(Hint::CREATED);
+        // The former file is deleted whether the row still shows it (`is_outdated`) or shows none. Taken for a mere
+        // edit, the successor would not be awaited, and a database could be sent with the former file's bytes under
+        // that name.
         if (is_outdated || row.seen.is_none()) && !is_back {
             self.row_loses_file(id)?;
             self.succeed(id)?;
@@ -149,6 +157,7 @@ impl Engine {
         if self.pending.is_in_flight(id) || self.goes_with_databases(id)? {
             self.writers.reused.undrafted.insert(id);
         }
+        // Without databases nothing waits for them, so they may be sent as rarely as any busy file.
         if self.writers.order.has_databases() {
             // Several files in a row are not one that keeps changing, for which no database would wait.
             self.contents.changing.forget(id);
@@ -158,6 +167,8 @@ impl Engine {
 
     /// Whether a row is a successor that may replace the deleted file only together with the databases.
     pub(super) fn goes_with_databases(&self, id: LocalId) -> Result<bool, Fatal> {
+        // A successor that is a database itself waits for files. If it waited for databases too, it would wait for
+        // itself.
         if !self.writers.reused.is_successor(id) || self.is_ordered_database(id) {
             return Ok(false);
         }

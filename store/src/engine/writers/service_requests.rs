@@ -16,6 +16,8 @@ impl Engine {
         &mut self,
         request: Request,
     ) -> Result<(), Fatal> {
+        // The *level* says which operations all members can apply. With an outdated one, a change just after an upgrade
+        // would be refused. The read ends in `answer_service_request` too.
         if matches!(&request.query, Query::ChangeService(change) if self.index.level() < change.action.level())
         {
             return self.read(request);

@@ -76,7 +76,8 @@ pub(in crate::engine) fn keep(
     match from.link(name, to, kept) {
         // An earlier attempt has kept this very file.
         Err(FolderError::Exists(_)) if to.stat(kept)?.same_inode(&stat) => Ok(()),
-        // The kernel may refuse a link to another user's file, and some file systems have none.
+        // The kernel may refuse a link to another user's file, and some file systems have none. The first gives
+        // `Blocked`, the second can give `Other`. Without the copy, the change could never be put back.
         Err(FolderError::Blocked { .. } | FolderError::Other { .. }) if stat.kind == Kind::File => {
             let original: File = from.open_read(name)?;
             let target: File = to.create_new(kept)?;
@@ -111,6 +112,7 @@ pub(in crate::engine) fn remove_tree(
     name: &Name,
     levels: usize,
 ) -> Result<(), FolderError> {
+    // The limit bounds the recursion. At a directory that is deeper still, the `unlink` fails.
     let Some(inner) = dir.open_dir(name).ok().filter(|_| levels > 0) else {
         return dir.unlink(name);
     };
@@ -171,6 +173,9 @@ impl Engine {
         let is_problem = !is_in_service || has_contents || what == KEPT_WHEN_CLOSED;
         let mut attempt = |is_new| {
             let set = self.open_set(is_new, is_problem)?;
+            // Without bytes of its own, the file has the log's content. A directory cannot be linked, and its entries
+            // are set aside by themselves. And a set that raises no alarm is soon removed, so it gets no files; the
+            // only ones that this leaves out are empty.
             if has_bytes && is_leaf && is_problem {
                 self.keep_in(&set, row, &path)?;
             }
@@ -200,7 +205,8 @@ impl Engine {
             .names()
             .try_fold(directory(set, &made(FILES))?, |at, name| directory(&at, &name))?;
         let from = self.dir(row.parent)?;
-        // Another file may have taken the name. The file of the row would count as kept then, wherever it is.
+        // Another file may have taken the name. The file of the row would count as kept then, wherever it is, and be
+        // replaced without a copy. The name is checked again after the link, since that can also happen in between.
         let has_its_name = || match (&row.seen, from.stat(&row.name)?) {
             (Some(seen), now) if now.same_inode(&seen.stat) => Ok(()),
             _ => Err(FolderError::Unstable(path.clone())),
@@ -243,7 +249,8 @@ impl Engine {
         for old in empty.iter().rev().skip(KEPT_WITHOUT_CONTENTS - 1) {
             remove_tree(&sets, old, DEPTH_MAX)?;
         }
-        // The oldest and the newest stay, so the one after the oldest makes room for a new problem.
+        // The oldest and the newest stay, so the one after the oldest makes room for a new problem. A harmless change
+        // adds no such set, and must not cost one that may have the only copy of a file.
         if is_problem
             && full.len() >= 2 * KEPT_SETS
             && let Some(middle) = full.get(KEPT_SETS)
@@ -289,7 +296,9 @@ impl Engine {
                 continue;
             }
             prune(&set, &chain)?;
-            // The set goes if it has no file left, and no other line is a problem by itself.
+            // The set goes if it has no file left, and no other line is a problem by itself. Otherwise discarding the
+            // changes of one service would delete the kept files of another directory, or end an alarm that the admin
+            // has not dealt with.
             if !set.look(&made(FILES)).may_exist() && others.iter().all(needs_files) {
                 remove_tree(&sets, name, DEPTH_MAX)?;
             }

@@ -84,6 +84,7 @@ impl OutgoingCut {
             if let Step::Put { path, content: CutContent::File(file) } = &sealed
                 && file.stat.size > 0
             {
+                // The service cannot write to a copy, so only a file that is read in the folder needs this check.
                 let ctime = file.copy.is_none().then_some(file.stat.ctime);
                 offers.insert(
                     offer(path.clone(), file),
@@ -140,7 +141,8 @@ impl OutgoingCut {
         self.is_proposed
     }
 
-    /// Whether its next part can be proposed.
+    /// Whether its next part can be proposed. An awaited file could be lost with this host, and its step may still have
+    /// the placeholder. A spoiled cut would be a state that never existed.
     pub(super) fn is_ready(&self) -> bool {
         self.awaited.is_empty() && self.failure.is_none()
     }
@@ -176,7 +178,8 @@ impl OutgoingCut {
         offer.holders = part.holders.iter().copied().collect();
         self.awaited.remove(&ticket);
         self.full_nodes.remove(&ticket);
-        // Another offer keeps the same content on the peers, so this one is not needed.
+        // Another offer keeps the same content on the peers, so this one is not needed. That is checked only at the
+        // first report: at a later one, the offer would find its own hash, and the content would lose its only offer.
         if is_first && !self.contents.insert(part.content) {
             self.offers.remove(&ticket);
         }
@@ -243,6 +246,7 @@ impl OutgoingCut {
             all().min_by_key(|holders| holders.len())?.iter().copied().collect();
         let mut common = fewest.clone();
         common.retain(|node| all().all(|holders| holders.contains(node)));
+        // Naming too few would get a sound cut refused each time.
         Some(if quorum.satisfied(|node| common.contains(&node)) { common } else { fewest })
     }
 }

@@ -77,10 +77,14 @@ impl Census {
             return None;
         }
         // A bare number that a program of this host chose means here whatever the host makes of it.
+        // That is so if the file was never sent, or this host wrote its version. A bare number from another host is an
+        // account that may be missing here, and has to be counted to be reported.
         let is_local = || {
             account.name().is_empty() && author_of_base(row).is_none_or(|author| author == self.me)
         };
         // Root has the number 0 on every host. A file that has 0 only in place of a missing account is counted.
+        // If `held` is not the log's number, it was translated or stands in, and a change of accounts can make it
+        // wrong.
         if held == account.id() && (held == 0 || is_local()) {
             return None;
         }

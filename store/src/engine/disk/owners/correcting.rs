@@ -147,6 +147,8 @@ impl Engine {
         let is_written = self.is_journal_written();
         // Staging is on the file system of the folder, and the journal of the rows is in the state directory.
         let disks = [self.disk.staging.reopen().ok(), self.disk.state.dir().ok()];
+        // If the journal lacks the corrected rows or a sync fails, the notes stay. Without them, the next run would
+        // send the difference between file and row as a user's `chown`.
         let sync = self.in_background(move || {
             is_written
                 && disks
@@ -171,6 +173,8 @@ impl Engine {
             Ok(stats) => stats,
             Err(delay) => return Ok(Some(delay)),
         };
+        // If only the first test holds, the file was right already but its row has the former numbers, as after a
+        // crash. That row is updated below, or the difference would be sent as a `chown` once the notes are dropped.
         if before == after && after.ids() == seen.stat.ids() {
             // File and row are right. But after two corrections that cancel out, a sighting from between them may still
             // be on its way. It would count as an edit without the notes, so the row stays in the backlog until it has
@@ -182,8 +186,12 @@ impl Engine {
         }
         // Giving the row the new change time vouches for its content, so no edit may have come before or during the
         // correction. A directory has no content.
+        // Otherwise later looks would find the file unchanged, and that edit would never be sent.
         let is_content_known = after.kind == Kind::Directory
             || (is_unchanged(seen, &before) && after.same_content_hint(&before));
+        // `is_settled` is false while the row may have a change that the log lacks, such as an awaited look, or damage
+        // from a power outage. It does not count the quarantine, whose sweep tells a late edit by comparing file and
+        // row.
         if !is_content_known || !self.is_settled(id) || row.parent == LocalId::QUARANTINE {
             // The file was edited, or other work for its row is pending (as for every file in quarantine). The row is
             // left to that work, which takes the correction in like any change of the file.
@@ -262,6 +270,7 @@ impl Engine {
                 }
             }
             // A user could put a link at this name that leads to any file of root, and must not be given that file.
+            // The kind excludes a symlink, and `nlink` a hard link.
             if ids != stat.ids() && stat.kind == Kind::File && stat.nlink == 1 {
                 dir.change_owner(&name, &stat, ids)?;
             }
@@ -287,6 +296,7 @@ impl Engine {
             self.disk.owners.kept_entries(&xattrs.lists(), &present).map_err(|_| Delay::Busy)?;
         let accounts = &mut self.disk.owners.accounts;
         // A look-up has no answer. Without that account's entry, the file could be open to a user whom it denies.
+        // `lacks_names` is for a number on the disk whose name is unknown, `lists` for a name whose number is.
         if xattrs.lacks_names() || accounts.lists(&xattrs).is_err() {
             return Err(Delay::Busy);
         }
@@ -295,6 +305,7 @@ impl Engine {
             return Ok(stat);
         }
         let Lists { mut access, default } = xattrs.lists();
+        // The first test finds that the disk has other rights for others than the log. The second finds the cause.
         if stat.mode & RIGHTS != mode & RIGHTS && accounts.mode(mode, &xattrs) != mode {
             // The rights of others were reduced because a group that the list restricts is missing here, and it still
             // is. Setting the access list would give those rights back, so it is left as it is.

@@ -20,6 +20,8 @@ fn inherit(kind: AccountKind, seen: &mut Seen, other: &Seen) {
     let has_same_number = other.stat.ids().get(kind) == seen.stat.ids().get(kind);
     // Root is never missing, and a placeholder for a name that is not known yet is no account.
     let may_be_missing = account.id() != 0 && !account.is_unnamed();
+    // `other` says nothing about any other number, and a user's `chown` to one has to be sent. An equal account needs
+    // no change.
     if has_same_number && may_be_missing && account.principal() != owner.get(kind).principal() {
         owner.set(kind, account.clone());
     }
@@ -104,6 +106,7 @@ impl Engine {
         else {
             return Ok(());
         };
+        // Where the numbers of accounts cannot change there are no stand-ins, so any difference is a user's `chown`.
         if owner == agreed || !self.disk.owners.accounts.may_change() {
             return Ok(());
         }
@@ -115,6 +118,8 @@ impl Engine {
             // The row reads its number literally, as root or as a number without a name, and placing would choose just
             // that number for the log's account. So it is a stand-in and no `chown`. If the number was lent to a
             // missing account, that is noted, so that it can be taken back.
+            // A number with a name here is a real account's, and one that placing would not choose was set by a user.
+            // Adopting either would keep that `chown` from being sent.
             if own.id() == held
                 && (held == 0 || own.name().is_empty())
                 && self.disk.owners.accounts.owner_id(kind, account) == Ok(held)

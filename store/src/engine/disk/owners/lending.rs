@@ -43,7 +43,8 @@ impl Owners {
         // If files of the account have this number already, it is either noted as a loan, or was the account's own
         // before a rename. A note would turn the latter into a loan, and those files would go to root.
         let is_first_use = || self.census.as_ref().is_none_or(|census| census.count(&used) == 0);
-        // A look-up without an answer does not show that the account is missing.
+        // A look-up without an answer does not show that the account is missing. A note for an account that exists
+        // could cost it its files after a rename. Root's number is never a loan.
         let is_new = id != 0
             && is_first_use()
             && self.accounts.id_of(kind, &account.principal()) == Ok(None);
@@ -157,6 +158,7 @@ impl Engine {
         for kind in AccountKind::ALL {
             let is_passed_on = kind == AccountKind::Group && seen.stat.mode & SET_GROUP_ID != 0;
             // A new file inherits no user, and a group only from a set-group-ID directory.
+            // Any other new file would be given to the number's present holder, who may be a stranger.
             if (!is_new || is_passed_on)
                 && let Some(id) = self.disk.owners.kept_owner(kind, &seen, owner)?
             {

@@ -110,6 +110,7 @@ impl Engine {
         let mut missing: BTreeMap<_, BTreeMap<String, u64>> = BTreeMap::new();
         let problems =
             owners.verdicts.all().filter(|(used, verdict)| owners.is_problem(used, verdict));
+        // Those with a holder are in the other alarm: after a rename, creating the account would be the wrong advice.
         for (used, _) in problems.filter(|(_, verdict)| verdict.holder.is_none()) {
             let (kind, who) = used.account();
             *missing.entry((who, kind)).or_default().entry(effect(used)).or_default() +=
@@ -199,6 +200,8 @@ impl Engine {
     ) -> Result<Option<String>, Fatal> {
         let Owners { backlog, verdicts, .. } = &self.disk.owners;
         let node = &self.name;
+        // Look-ups after a change of accounts are still open, and may show that owners are wrong. A service that
+        // started now could be locked out of its files. This delay ends after a moment even without an answer.
         if verdicts.delays_waits(self.clock.now_ms) {
             return Ok(Some(format!("{node} is looking up the accounts of its files")));
         }
@@ -213,6 +216,7 @@ impl Engine {
         for (count, (id, delay)) in backlog.uncorrected().enumerate() {
             // A file whose correction has to be repeated delays only the paths that it concerns. But a path through a
             // symlink can mean any file, and beyond the limit the rest is not compared.
+            // Letting such a wait pass would start a program on files that it may not be allowed to open.
             if count == CHECKED_MAX
                 || self.shown_path(id)?.overlaps(path)
                 || self.has_symlink(path)?

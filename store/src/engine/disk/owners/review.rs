@@ -98,6 +98,7 @@ impl Engine {
                     let is_wrong = verdict.is_wrong;
                     // Only a new verdict restarts the search. Otherwise each poll would, and a long one would never
                     // end.
+                    // A right one has no files to search for.
                     if verdicts.record(used, verdict) && is_wrong {
                         backlog.search_after(Some(LocalId::ROOT));
                     }
@@ -108,6 +109,8 @@ impl Engine {
                     if verdicts.get(&used).is_none()
                         && matches!(used, AccountUse::Owner { held: 0, .. }) =>
                 {
+                    // An earlier verdict is better than this guess. Any number but 0 may be the account's own, so there
+                    // the guess would be a false alarm.
                     let local = LocalAccount { id: Some(0), is_missing: true };
                     verdicts.record(used.clone(), Verdict::right(local));
                     verdicts.request_lookup(used);
@@ -119,6 +122,8 @@ impl Engine {
         let Owners { verdicts, stand_ins, .. } = &mut self.disk.owners;
         // Every use is judged, so the loans of a version that did not note them have their notes now. A folder of
         // root's files has no uses, and needs no file of notes.
+        // With a look-up still open, a loan could stay without a note, and a later account with its number would gain
+        // the files.
         if verdicts.is_complete() && verdicts.all().next().is_some() {
             stand_ins.complete_loans();
         }
@@ -172,6 +177,8 @@ impl Engine {
         } else if is_wrong || stand_ins.lacks_loans() {
             // The files are about to get the number although their account is missing. Or they may have got it that way
             // from a version that did not note its loans.
+            // In any other case the number may have been the account's own, and a note would let a rename cost it its
+            // files.
             self.disk.owners.lend(kind, account, change.to);
         }
         let stand_ins = &mut self.disk.owners.stand_ins;

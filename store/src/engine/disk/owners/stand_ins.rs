@@ -84,6 +84,9 @@ impl StandIns {
         };
         let has_corrections =
             !notes.owners.is_empty() || notes.listed.values().any(|numbers| numbers.len() > 1);
+        // This makes a former number or a missing list pass for no edit, which could hide a user's real one. So it
+        // holds only if it can have happened: a kill loses no writes, and without corrections there was nothing to
+        // undo.
         let may_be_undone = had_outage && has_corrections;
         Ok(Self {
             current: notes.clone(),
@@ -143,10 +146,14 @@ impl StandIns {
         let all = || self.current.owners.get(&(kind, account.clone())).into_iter().flatten();
         let is_unchanged = before == now;
         // The daemon gave it that number. The row may be from before this correction, or from an earlier one.
+        // If no correction has `before`, the daemon would not have touched this file. If none leads to `now`, a user
+        // chose that number. Either is a `chown` that has to be sent.
         let is_corrected = all().any(|change| [change.from, change.to].contains(&before))
             && all().any(|change| change.to == now);
         // The row shows a correction, but the disk lost it in an outage.
         let is_undone = self.may_be_undone && all().any(|change| change.from == now);
+        // Without the last two, the daemon's own work would be sent, and could give the file to another account on all
+        // hosts.
         is_unchanged || is_corrected || is_undone
     }
 
@@ -172,6 +179,7 @@ impl StandIns {
     /// another one by now, and the way back is a correction too.
     pub(super) fn note_right_owner(&mut self, kind: AccountKind, account: &Account, id: u32) {
         let mut begun = self.current.owners.get(&(kind, account.clone())).into_iter().flatten();
+        // Without that note, the return to `id` would be sent as a user's `chown`.
         if begun.any(|change| change.from == id) {
             self.note_owner(kind, account, Renumbering { from: id, to: id });
         }
@@ -200,6 +208,7 @@ impl StandIns {
         let numbers = self.current.listed.entry(key).or_default();
         numbers.insert(id);
         // Entries may be absent or have a former number.
+        // A missing account has no number that they could be corrected to.
         Ok(id.is_some() && (is_unrecorded || numbers.len() > 1))
     }
 
@@ -256,6 +265,8 @@ impl StandIns {
         let mut meant = self.with_names_of(read, agreed, accounts);
         meant.add(agreed, |kind, who| {
             let mut numbers = self.listed_as(kind, who).peekable();
+            // An entry awaits its correction if the notes have it as left out, or with another number than the present
+            // one. Otherwise a user has removed it, and it must not come back. `peek` only saves the look-up.
             numbers.peek().is_some()
                 && accounts.id_of(kind, who).is_ok_and(|id| numbers.any(|number| number != id))
         });
@@ -273,6 +284,7 @@ impl StandIns {
                 .is_some_and(|numbers| numbers.contains(&None))
         };
         self.may_be_undone
+            // `all` also holds for a list that names nobody, which no correction has set. A user has removed that one.
             && list.names_any()
             && AccountKind::ALL
                 .into_iter()

@@ -70,6 +70,7 @@ impl Engine {
     ) -> Result<(), Fatal> {
         let Some(receiver) = &self.lifecycle.catchup.receiver else { return Ok(()) };
         // The message is a late one about an earlier transfer.
+        // It is from a node that is no longer asked, or about another position. A restart would drop good pages.
         if receiver.from != from || receiver.importer.position() != Some(position) {
             return Ok(());
         }
@@ -117,6 +118,7 @@ impl Engine {
         let Some(receiver) = &mut self.lifecycle.catchup.receiver else { return Ok(()) };
         let importer = std::mem::take(&mut receiver.importer);
         let position = importer.position();
+        // The leader has dropped the entries after this state meanwhile, so the node could not go on from it.
         if !receiver.is_enough(position) {
             return self.restart_transfer(None);
         }
@@ -166,6 +168,8 @@ impl Engine {
         self.forget_changes()?;
         self.require_current_protocol();
         self.note_own_writes_of_state(before)?;
+        // `is_live`: the start is past the entry that opens this run, so disk and log are being compared. Otherwise
+        // that entry, or `open_run` below, begins the comparison.
         if self.is_live() {
             // The state may include this node's proposal in flight, and other members, who make another majority for
             // offers.
@@ -180,6 +184,7 @@ impl Engine {
         }
         // The state may contain the entry that opens this run: then no other one follows.
         let open = self.index.sessions().get(self.me).map(|session| session.incarnation);
+        // If it does not, the node goes on replaying: a proposal of the former run may still be committed.
         if open != Some(self.incarnation) {
             return Ok(());
         }

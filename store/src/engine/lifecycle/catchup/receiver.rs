@@ -62,6 +62,8 @@ impl StateReceiver {
     /// answers.
     pub(super) fn update_leader(&mut self, leader: NodeId, at_least: LogPosition) {
         self.leader = leader;
+        // The bound only rises. A lower one could let a state pass that does not connect to the shortest log that was
+        // reported.
         if at_least.index > self.at_least.index {
             self.at_least = at_least;
         }
@@ -98,6 +100,8 @@ impl StateReceiver {
             return false;
         }
         self.unanswered += 1;
+        // One lost answer is no reason to leave `from`: another node may not have this position, and the transfer would
+        // begin again.
         if self.unanswered > SILENT_MAX && self.from != self.leader {
             log::info!("event=state_giver_silent from={} leader={}", self.from, self.leader);
             self.from = self.leader;

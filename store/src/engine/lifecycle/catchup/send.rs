@@ -56,6 +56,7 @@ impl Engine {
             }
             None => {}
         }
+        // A peer without a snapshot gets no pages from here, and must not take one of the few places for transfers.
         if sender.snapshot.is_some() {
             self.lifecycle.catchup.senders.insert(to, sender);
         }
@@ -69,6 +70,7 @@ impl Engine {
         sender: &mut StateSender,
         is_suitable: impl Fn(LogPosition) -> bool,
     ) -> Result<(), Fatal> {
+        // An unsuitable new one could not be sent, and would only keep the log from being dropped.
         if !sender.position().is_some_and(&is_suitable) && is_suitable(self.index.position()) {
             sender.snapshot = Some(self.index.snapshot()?);
             sender.begun_bytes = self.lifecycle.catchup.applied_bytes;
@@ -95,6 +97,7 @@ impl Engine {
 
     /// Stops keeping the log for peers that have their last page, so that entries with erased contents can be dropped.
     /// A peer that still lacks later entries fetches a new state.
+    /// A peer with an open request stays: it asks again for a page that was lost, and would have to begin anew.
     pub(in crate::engine) fn end_finished_senders(&mut self) {
         self.lifecycle
             .catchup

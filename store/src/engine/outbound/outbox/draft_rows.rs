@@ -101,7 +101,7 @@ impl Engine {
     ) -> Result<Drafted, Fatal> {
         // Without a base, the log has nothing to delete.
         let Some(base) = row.base.clone() else { return Ok(Drafted::Taken) };
-        // Only a queued deletion has passed the mass-deletion check.
+        // Only a queued deletion has passed the mass-deletion check. Sending any other would get around that check.
         if !self.pending.is_queued(id) {
             return Ok(Drafted::Taken);
         }
@@ -305,7 +305,8 @@ impl Engine {
         draft: &mut Draft,
     ) -> Result<Drafted, Fatal> {
         // A database that got commits after it was replaced has come back under another name. It is proposed under its
-        // former one, so that the log lists it as a conflict.
+        // former one, so that the log lists it as a conflict. If the row has a base, that has happened already, and
+        // must not be repeated.
         let lost_name = self.databases.lost_name(id).filter(|_| row.base.is_none());
         let renamed = lost_name.map(|name| Placed { name: name.clone(), ..row.clone() });
         let Some(at) = self.location_of(renamed.as_ref().unwrap_or(row), draft)? else {
@@ -390,7 +391,8 @@ impl Engine {
                 Err(blocker) => return Ok(Drafted::Blocked(blocker)),
             };
             // If this disk has followed another host's rename since the edit, the log gets the place at which the edit
-            // was made. The edit is in conflict with a file that has taken that place.
+            // was made. The edit is in conflict with a file that has taken that place. That place is not used if a user
+            // here has renamed the file too: the edit then goes with that rename.
             let former = self.place_of_edit(base.id)?.filter(|_| parts.place == Part::Keep);
             bytes += new.bytes() + former.as_ref().map_or(0, |at| at.path.as_bytes().len());
             let at = former.unwrap_or(at);
@@ -520,7 +522,9 @@ impl Engine {
         }
     }
 
-    /// The nodes that hold the large content of a row, if they are a majority.
+    /// The nodes that hold the large content of a row, if they are a majority. The offer may have brought an earlier
+    /// content of the file, and the members may have changed since its report. In both cases the log would name bytes
+    /// that no majority has.
     fn majority_with(&self, id: LocalId, content: ContentId) -> Option<&BTreeSet<NodeId>> {
         let holders = self.pending.offer(id)?.holders.as_ref()?;
         (holders.content == content && self.is_majority(&holders.nodes)).then_some(&holders.nodes)

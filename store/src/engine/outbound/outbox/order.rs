@@ -183,6 +183,7 @@ pub(super) fn draft_first(places: &mut impl Places, id: LocalId) -> Result<Draft
                         has_ring = true;
                         places.step_aside(id)?
                     }
+                    // Only defensive: no ring is without such a thing.
                     None => Drafted::Blocked(Blocker::Needs(id, Delay::Other)),
                 }
             }
@@ -225,14 +226,17 @@ fn need(places: &mut impl Places, visit: &mut Visit) -> Result<Need, Fatal> {
             _ => Need::Wait(Blocker::Directory),
         });
     }
-    // The name has to be free, unless the thing has it already.
+    // The name has to be free, unless the thing has it already. Otherwise the log would make a conflict of one user's
+    // own changes.
     let moves = was.is_none_or(|was| was.place == Part::Change);
     if moves && let Some(there) = places.at(parent, &name)?.filter(|there| *there != id) {
         match places.planned_change(there)? {
             // Another node put it there, so the log decides.
             PlannedChange::Stay => {}
-            // A new thing at the name of a deleted one becomes its next version, because editors save that way. Not so a
-            // file or link in place of a directory, which has to be emptied and deleted first.
+            // A new thing at the name of a deleted one becomes its next version, because editors save that way. Not so
+            // a file or link in place of a directory, which has to be emptied and deleted first. Nor a thing that the
+            // log has already (`was`): it has its own identity, and moves. The deletion's blocker does not matter here,
+            // since no deletion is sent.
             PlannedChange::Delete { kind: gone, .. }
                 if was.is_none() && (kind == TreeKind::Directory || gone == TreeKind::Leaf) =>
             {

@@ -70,7 +70,8 @@ impl Engine {
         agreed: &Agreed,
     ) -> Result<PlannedChange, Fatal> {
         if agreed.version != base.version {
-            // Another node edited it, so it comes back.
+            // Another node edited it, so it comes back. It frees no name, and a row that waited for that would never
+            // go.
             return Ok(PlannedChange::Stay);
         }
         // It is ignored here, and what happens to an ignored file is not sent.
@@ -79,7 +80,9 @@ impl Engine {
         }
         let kind = kind_of(&base.view.body);
         // A deletion must pass the mass-deletion check, or be approved, before it is queued. Until then it is still
-        // reported as a deletion, so that a new file at its name can become the next version instead.
+        // reported as a deletion, so that a new file at its name can become the next version instead. `is_held` says
+        // that it awaits a person's approval, and `is_weighing` that it awaits that check. Once queued, it waits only
+        // for large files: earlier ones, or one that takes over its name.
         let blocker = if self.pending.is_held(id) {
             Some(Blocker::HeldDeletion)
         } else if self.pending.is_weighing(id) {
@@ -116,7 +119,8 @@ impl Engine {
         if !moved && kind == was.kind {
             return Ok(PlannedChange::Stay);
         }
-        // Its new directory has itself gone missing, so its path is not known.
+        // Its new directory has itself gone missing, so its path is not known. `is_standing` checks all directories
+        // above it.
         if moved && !self.is_standing(row.parent)? {
             return Ok(PlannedChange::Waits(Blocker::Directory));
         }
@@ -154,7 +158,8 @@ impl Places for Drafting<'_> {
             return Ok(PlannedChange::Stay);
         }
         // It has left its place, or another row has taken its name. It is not known yet whether it was renamed or
-        // deleted.
+        // deleted. A new file at its name could otherwise become its next version, or clash with it in the log,
+        // although it was only renamed.
         if engine.pending.is_missing(id) || engine.tables()?.is_nameless(id)? {
             return Ok(PlannedChange::Waits(Blocker::Unsettled));
         }
@@ -179,7 +184,8 @@ impl Places for Drafting<'_> {
             // Neither the disk nor the log has it.
             (None, ..) => Ok(PlannedChange::Stay),
             // A change must not overtake the large files that it follows or leads to. A new directory does not wait: it
-            // may hold the large file that the others wait for.
+            // may hold the large file that the others wait for. Nor does a row that is drafted for a large file
+            // (`is_large`): the two would wait for each other.
             (Some(now), base, _)
                 if !is_large
                     && (now != folder::Kind::Directory || base.is_some())
@@ -207,7 +213,8 @@ impl Places for Drafting<'_> {
             return Ok(true);
         }
         let Some(file) = self.engine.file_of(id)? else { return Ok(false) };
-        // If the log has deleted the directory, it makes it again by its path.
+        // If the log has deleted the directory, it makes it again by its path. If the directory is in the draft
+        // (`is_done`), its change comes before this one, even where the index still shows a file.
         let record = self.engine.index.record(file)?;
         if self.draft.is_done(id) || record.is_none_or(|record| record.body == Body::Directory) {
             return Ok(true);

@@ -49,6 +49,7 @@ impl Engine {
             if is_file(&touch.before) || is_file(&touch.after) {
                 review.extend(self.rule_file_touched(change, touch)?);
             } else if !self.sightings.ignoring.is_empty() {
+                // Without any rule or pin, a move cannot change what is ignored, and its costly review is saved.
                 review.extend(self.directory_touched(touch));
             }
         }
@@ -73,6 +74,7 @@ impl Engine {
         self.check_pins_soon();
         self.search_after_pin_loss()?;
         for (dir, rule_change) in review {
+            // Rules in an encoding that old versions misread take records out of the tree only at such an event.
             self.note_rule_event(dir);
             self.review(dir, rule_change, &before)?;
         }
@@ -102,6 +104,8 @@ impl Engine {
         Ok(match (&former, now) {
             // Unknown rules ignored everything below them, so any others ignore less.
             (Some(old), Some(new)) if were_unknown && old.dir == new.dir => {
+                // This comes before the next case: equal contents would skip the review, although the bytes may have
+                // arrived now and the files below are still passed over.
                 vec![(new.dir, RuleChange::TakesBack)]
             }
             // Only its attributes have changed.

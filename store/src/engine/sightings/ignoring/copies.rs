@@ -107,6 +107,7 @@ fn survey(
     for name in names {
         let stat = dir.stat(&name)?;
         let mut entries = Vec::new();
+        // The limits on entries and bytes keep the engine from stalling. The one on depth bounds this recursion.
         if depth == 0 || room.entries == 0 || stat.size > room.bytes {
             return Err(NotCopied::TooLarge);
         }
@@ -115,6 +116,8 @@ fn survey(
         match stat.kind {
             // Sockets, pipes and devices have no content to copy.
             Kind::Special => continue,
+            // `Busy` means that a program has it open for writing. Where the file system cannot tell, the file is
+            // copied, and only the comparison in `stage` notices a write.
             Kind::File if dir.open_read(&name)?.lease() == Lease::Busy => {
                 return Err(NotCopied::InUse);
             }
@@ -160,6 +163,7 @@ fn stage(
     match stat.kind {
         Kind::Directory => made = Some(staging.mkdir(staged, 0o700)?),
         Kind::Symlink => staging.symlink(staged, &from.read_link(name)?.1)?,
+        // `Special` cannot occur here, since `survey` leaves those out.
         Kind::File | Kind::Special => {
             let (now, bytes) = from.read_small(name, stat.size)?;
             // It has grown or was written since the survey.
@@ -175,6 +179,7 @@ fn stage(
     staging.inherit(staged, &properties, from, name, stat, Xattrs::NONE)?;
     // A daemon that is not root may have been unable to pass on the owner or the group.
     let rights = |stat: &Stat| (stat.ids(), stat.masked_mode());
+    // With another owner or group, the same mode would open the copy to other users.
     if rights(&staging.stat(staged)?) != rights(stat) {
         return Err(NotCopied::OtherOwner);
     }

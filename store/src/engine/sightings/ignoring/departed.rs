@@ -140,6 +140,8 @@ impl Departures {
         for ((moved, from, to, _), number) in self.recent.iter().rev().zip((0..self.moves).rev()) {
             // Another directory that took its path has brought its own past along. Those rules never applied to this one.
             let is_of_successor = |at: &FormerPath| {
+                // A move of this very directory (`key`) is no successor's. It is part of its own past, and skipping it
+                // would let a secret out.
                 let took_its_path = *moved != key && at.path == *to;
                 let came_after_successor = at.succeeded_at.is_some_and(|first| first <= number);
                 took_its_path || came_after_successor

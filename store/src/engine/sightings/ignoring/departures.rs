@@ -7,6 +7,11 @@
 //!
 //! A part that cannot be listed is a *gap*, and is searched again later. The search also notes the former path as the
 //! *home* of the ignored entries: a directory that takes that path may get them.
+//!
+//! The cluster's *level* says which features all of its nodes have. Until it is raised, a node must act like the older
+//! versions, or hosts would treat the same change differently. `protects_ignored` holds from the level that brings
+//! pins, and `untracks` from the one at which ignored files leave the log's tree. `certainly_by` counts only real
+//! lines, while `by` also matches everything below an ignore file that is still being fetched.
 
 use std::sync::Arc;
 
@@ -151,7 +156,8 @@ impl Engine {
             && self.tables()?.is_nameless(id)?
             && let Some(path) = self.path_of_row(id)?
         {
-            // Another directory had taken its name, and now it is back.
+            // Another directory had taken its name, and now it is back. The noted departure must go, or its old rules
+            // would judge the directory at its next move.
             self.sightings.ignoring.departures.returned(*key, &path);
         }
         // It may lie in a gap of an earlier search, which will not find it there any more.
@@ -162,7 +168,8 @@ impl Engine {
         }
         let deprived = self.tables()?.displaced_by(id, new)?;
         // This row takes the name of another directory, which will be found elsewhere. By then the ignore files at this
-        // path will be those of its successor, so its own rules are noted now.
+        // path will be those of its successor, so its own rules are noted now. Without a birth time that is not done,
+        // for the same reason as above.
         if let Some(other) = deprived
             && let Some(key) = self.key_of(other)?.filter(is_distinct)
         {
@@ -254,6 +261,7 @@ impl Engine {
             departures.expire(now_ms);
         }
         let mut from = departures.paths_before(key, former.clone());
+        // The same holds for an earlier path at which it was ignored as a whole: by that, every entry would get a pin.
         from.retain(|former| former.rules.by(&former.path, true).is_none());
         // Subdirectories that have left already will be searched by these rules, and then all their ignored files are
         // pinned. That would be wrong for the narrower kinds of pinning.
@@ -308,7 +316,9 @@ impl Engine {
         }
         // The caller compares the gaps with the former ones, to see if they must be stored.
         search.rest.gaps.sort_unstable();
-        // Only a move makes a home. A directory that has just lost its ignore file is still at its path.
+        // Only a move makes a home. A directory that has just lost its ignore file is still at its path. That loss is
+        // always passed as `MovedBy::User`, so `Log` means a real move. The search after a loss of the pins makes no
+        // home, since it only suspects that its entries were ignored.
         let has_moved = by == MovedBy::Log || search.to.as_ref() != Some(&former.path);
         if has_moved && search.rest.pinning != Pinning::Unvouched {
             // Entries with the rule `ignored=disposable` follow into no new directory.
@@ -403,9 +413,12 @@ impl Engine {
         let is_new = own_row.as_ref().map_or(!is_directory && !is_ignore_file(name), is_new_file);
         // By how many of the directory's former paths the entry is judged, the last one first.
         let path_count = match own_row {
-            // It has not left the tree yet. With a pin it would stay there as a record that this host never changes.
+            // It has not left the tree yet. With a pin it would stay there as a record that this host never changes. At
+            // earlier levels an ignored record never leaves the tree, so the file needs a pin like any other to keep
+            // its local contents private.
             Some(row) if self.untracks() && self.is_logged(&row)? => 0,
-            // A file with a row may have been created since an earlier move.
+            // A file with a row may have been created since an earlier move. The rules for those earlier paths never
+            // applied to it, and would keep back an ordinary file.
             Some(_) => 1,
             None => FORMER_PATHS_MAX,
         };
@@ -416,6 +429,8 @@ impl Engine {
             // An undecodable ignore file may have been meant to ignore it, so the loss of that file releases nothing.
             let undecodable = || {
                 let rule = former.rules.undecodable_above(&origin)?;
+                // A file that the log has was never withheld, and one whose ignore file was repaired or has moved along
+                // is judged by that file.
                 let needs_pin = is_new && !self.has_succeeding_rules(&rule, &origin, path.as_ref());
                 needs_pin.then_some(rule)
             };
@@ -423,6 +438,7 @@ impl Engine {
         });
         let unignore = path.as_ref().map(|path| self.unignoring(path, is_directory));
         let mut is_covered = search.rest.pinning.covers(unignore.unwrap_or_default());
+        // A pin at a path that the log has would cut this host off from a replicated file.
         if let (Pinning::Unlogged, Some(path), Some(_)) = (search.rest.pinning, &path, &ignored) {
             is_covered &= self.index.resolve(path)?.is_none();
         }
@@ -431,6 +447,8 @@ impl Engine {
                 self.sightings.ignoring.here.certainly_by(&path, is_directory).is_some()
             });
         let Some((rule, origin)) = ignored else { return Ok(false) };
+        // Without `is_covered`, the rule `unignore` or an edit has released it. With a line, it needs no pin. Rules
+        // that are still being fetched count as no line: they may turn out not to match, and the file would be sent.
         if is_covered && !has_line {
             let pin = Pin::new(origin, is_directory, rule, self.index.position().index);
             self.sightings.ignoring.pins.insert(at.key, name.clone(), pin);
@@ -450,6 +468,8 @@ impl Engine {
     ) -> bool {
         let (here, Some(path)) = (&self.sightings.ignoring.here, path) else { return false };
         let has_file = |directory: RelPath| here.files().any(|(other, _)| *other == directory);
+        // Either an undecodable file still withholds it, or it has not moved and the same directory has a readable
+        // ignore file now. That is the repair, which must release the files that its lines do not name.
         here.undecodable_above(path).is_some()
             || (path == origin
                 && rule.file.split().is_some_and(|(directory, _)| has_file(directory)))
@@ -496,6 +516,8 @@ impl Engine {
         new: &Placed,
     ) -> Result<(), Fatal> {
         let key = DirectoryKey::of_row(new);
+        // Only if the row keeps its directory is the intent a move. Otherwise the old path belongs to another
+        // directory.
         if self.key_of(id)? == key {
             self.sightings.ignoring.departures.interrupted = key.zip(self.path_of_row(id)?);
         }

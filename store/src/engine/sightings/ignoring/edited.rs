@@ -29,7 +29,8 @@ impl Engine {
             return;
         }
         // A deleted ignore file is back and equals the log's, so the deletion is forgotten. If it came back with other
-        // contents, the note stays: that version must not count as an edit, which would release files.
+        // contents, the note stays: that version must not count as an edit, which would release files. A row that is
+        // *missing* still has its `seen`, although its file has left the name and may not come back.
         if row.seen.is_some() && !is_ahead && !self.pending.is_missing(id) {
             self.sightings.ignoring.deleted.remove(&id);
         }
@@ -51,6 +52,7 @@ impl Engine {
             return Some(Rules::parse(bytes));
         }
         let (_, bytes) = self.dir(row.parent).ok()?.read_small(&row.name, IGNORE_BYTES_MAX).ok()?;
+        // `names` checks the hash. If the file was saved again since, these are not the rules that will be proposed.
         bytes.filter(|bytes| content.names(bytes)).map(|bytes| Rules::parse(&bytes))
     }
 
@@ -93,12 +95,14 @@ impl Engine {
     /// rules.
     pub(in crate::engine) fn has_unreported_rules(&mut self, id: LocalId) -> Result<bool, Fatal> {
         let name = Name::made(IGNORE_FILE.to_owned());
+        // It is reported, so from now on its entry in `edited` makes the other files wait.
         if self.row_at(id, &name)?.is_some() {
             return Ok(false);
         }
         let is_there = match self.look(id, &name) {
             // No entry of a directory that is closed to the daemon can be sent either.
             Found::Unknown(FolderError::Blocked { .. }) => false,
+            // Any other failed look counts as an ignore file: a wait can be made up for, and a sent secret cannot.
             found => found.may_be(|stat| stat.kind == Kind::File),
         };
         let Some(path) = self.path_of_row(id)? else { return Ok(false) };

@@ -8,6 +8,10 @@
 //! A *home* is the former path of a moved directory, with its ignored entries. The *source* is that directory, and the
 //! *target* is the one that has the path now. Each entry leaves a [`Trail`], which `status` shows. The trail `Copied`
 //! also allows the original to be deleted with its directory.
+//!
+//! The cluster's *level* says which features all of its nodes have. Until it is raised, a node must act like the older
+//! versions, or hosts would treat the same change differently. `untracks` holds from the level at which ignored files
+//! leave the log's tree. That level also brings the rule `follow`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -203,6 +207,8 @@ impl Engine {
     /// database, a side file would corrupt that.
     fn belongs_to_open_database(&mut self, stray: &Stray) -> bool {
         let Stray { key: (_, name), directory, .. } = stray;
+        // An empty side file holds no commits, so the database is whole without it. One that cannot be examined counts
+        // as full (`may_be`), or the copy might silently lack commits.
         SideFile::parse_name(name).is_some()
             || Found::from(self.dir(*directory)).may_be(|dir| {
                 let has_bytes = |side: &Name| dir.look(side).may_be(|stat| stat.size > 0);
@@ -225,7 +231,8 @@ impl Engine {
         let source = self.dir_step(*from)?;
         let target = self.dir_step(*to)?;
         let copied = Trail::Copied(stray.path.clone(), Stamp::of(&stray.stat));
-        // The new directory has its own file of that name, or is about to get one from the log. That file wins.
+        // The new directory has its own file of that name, or is about to get one from the log. That file wins. An
+        // ignored copy at its name would keep the log's file from being placed.
         if target.look(name).known().map_err(WaitReason::Blocked)?.is_some()
             || self.is_coming(*to, name)?
         {
@@ -307,7 +314,8 @@ impl Engine {
         Ok(Readers::Owner)
     }
 
-    /// Whether an ignored file of a deleted directory was copied into its successor, and has not changed since.
+    /// Whether an ignored file of a deleted directory was copied into its successor, and has not changed since. Only
+    /// then may it be deleted: a later write would be lost, since no history has an ignored file.
     pub(super) fn is_superseded(&self, key: &EntryKey, stat: &Stat) -> bool {
         matches!(self.sightings.ignoring.trails.get(key), Some(Trail::Copied(_, stamp)) if *stamp == Stamp::of(stat))
     }

@@ -159,7 +159,8 @@ impl Engine {
         kind: Kind,
     ) -> Result<(), Fatal> {
         for part in self.gaps_in(parent)? {
-            // Otherwise this directory was listed, and the gaps are further down.
+            // Otherwise this directory was listed, and the gaps are further down. An entry that is reported in a listed
+            // directory was judged by that listing, or is newer than the move and was never ignored.
             if part.gaps.iter().any(RelPath::is_root) {
                 let search = Search::new(part, self.path_of_row(parent)?);
                 self.pin_entry(&search, &search.top(parent), name, kind)?;
@@ -178,7 +179,8 @@ impl Engine {
             match self.row_of_directory(rest.top)? {
                 _ if !is_due(&rest) => {}
                 Some(id) => rest = self.search(id, rest)?,
-                // A directory without a row may come back. After this long it counts as deleted.
+                // A directory without a row may come back. After this long it counts as deleted. Ending its search at
+                // once would release its files if it returns. Never ending it would repeat the check for ever.
                 None if rest.seen_ms + HOME_MS <= self.clock.now_ms => rest.gaps.clear(),
                 None => {}
             }

@@ -10,6 +10,11 @@
 //! *target* is the one that has the path now. A *pin* keeps a name ignored where no rule matches it. An entry may be a
 //! secret, so its pin in the target is stored before the entry gets there. A *kept* directory is one that the log has
 //! deleted, and that stays on this disk for its ignored files.
+//!
+//! The cluster's *level* says which features all of its nodes have. Until it is raised, a node must act like the older
+//! versions, or hosts would treat the same change differently. `protects_ignored` holds from the level that brings
+//! pins, and `untracks` from the one that brings trails. `certainly_by` counts only real lines, while `by` also matches
+//! everything below an ignore file that is still being fetched.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -95,7 +100,10 @@ impl Engine {
         let Some((source, target)) = both else { return Ok(None) };
         let file = self.index.resolve(&home.path)?;
         // The log must have the target at that path: a directory that is only on this disk may still lose the name. And
-        // both must be in the folder at the paths of their rows, and not missing or in quarantine.
+        // both must be in the folder at the paths of their rows, and not missing or in quarantine. Without `is_some`, a
+        // target that the log lacks would pass, as `None` equals `None`. A source that is back at its own path has
+        // nothing to hand over. `is_standing` says that a directory's path still leads to it; otherwise files would be
+        // moved in another directory that has this path now.
         let is_ready = source != target
             && file.is_some()
             && self.file_of(target)? == file
@@ -124,7 +132,8 @@ impl Engine {
             match or_waits(self.prepare_transfer(source, target, entry, &opposite))? {
                 Ok(Prospect::Ready(transfer)) => transfers.push(transfer),
                 Ok(Prospect::Void) => drop(done.insert(entry.clone())),
-                // The replacement is complete, and this host has given the new directory a file of its own.
+                // The replacement is complete, and this host has given the new directory a file of its own. The log has
+                // deleted the source, so no exchange or rollback is left to wait for.
                 Ok(Prospect::Taken) if is_deleted => {
                     done.insert(entry.clone());
                     stay_in_target.insert(entry.clone());
@@ -190,7 +199,8 @@ impl Engine {
             if let Prospect::Ready(transfer) = found {
                 let stat = self.look(transfer.from, &transfer.name);
                 let due_ms = replaced_ms + SCRIPT_MS;
-                // The user's script may be about to run `mv old/cache site/`, which a copy at that name would break.
+                // The user's script may be about to run `mv old/cache site/`, which a copy at that name would break. A
+                // file need not wait, since `mv` simply replaces its copy.
                 if now_ms < due_ms && stat.may_be(|stat| stat.kind == Kind::Directory) {
                     let check_ms = &mut self.sightings.ignoring.check_ms;
                     *check_ms = Some(check_ms.map_or(due_ms, |at_ms| at_ms.min(due_ms)));
@@ -225,6 +235,8 @@ impl Engine {
         else {
             return Err(WaitReason::Retry.into());
         };
+        // A name with a row is taken even while it is free on the disk: it belongs to another file, whose deletion or
+        // rename is not settled yet.
         if target.look(name).known().map_err(WaitReason::Blocked)?.is_some()
             || self.row_at(*to, name)?.is_some()
         {
@@ -363,7 +375,8 @@ impl Engine {
         let mut rows = Vec::new();
         for id in ids {
             let Some(row) = self.row(id)? else { return Ok(false) };
-            // All rows are checked before any goes, so that one local change keeps the whole tree.
+            // All rows are checked before any goes, so that one local change keeps the whole tree. `is_ahead` covers
+            // the unsent changes that `is_replica` does not see, such as a rename or a new mode.
             if self.pending.is_ahead(id) || !self.is_replica(id, &row)? {
                 return Ok(false);
             }
@@ -378,6 +391,7 @@ impl Engine {
 
     /// Whether a file is as the log had it, or a directory has no entries without rows.
     fn is_replica(&mut self, id: LocalId, row: &Placed) -> Placing<bool> {
+        // A file without a base, or with another body than its base, has bytes that only this host has.
         let (Some(seen), Some(base)) = (&row.seen, &row.base) else { return Ok(false) };
         if seen.body.as_ref() != Some(&base.view.body) {
             return Ok(false);
@@ -385,10 +399,12 @@ impl Engine {
         if seen.stat.kind != Kind::Directory {
             let found =
                 self.dir_step(row.parent)?.look(&row.name).known().map_err(WaitReason::Blocked)?;
+            // The disk is asked too, because the watcher may not have reported an edit yet.
             return Ok(found.is_some_and(|found| found.same_content_hint(&seen.stat)));
         }
         let dir = self.dir_step(id)?;
         for name in dir.names().known().map_err(WaitReason::Blocked)?.unwrap_or_default() {
+            // An entry without a row is ignored or not reported yet, so it exists only here.
             if self.row_at(id, &name)?.is_none() {
                 return Ok(false);
             }
@@ -424,7 +440,9 @@ impl Engine {
         else {
             return Ok(None);
         };
-        // A rule may match only files or only directories, so it counts only if the kind of the entry is known.
+        // A rule may match only files or only directories, so it counts only if the kind of the entry is known. Rules
+        // that are still being fetched do not count either. In both cases the file could end up with neither a rule nor
+        // a pin, and be sent.
         if found.surely_exists()
             && self.sightings.ignoring.here.certainly_by(&new, is_directory).is_some()
         {
@@ -517,6 +535,7 @@ impl Engine {
             return Ok(None);
         }
         let Some((id, row)) = self.row_at(parent, name)? else { return Ok(None) };
+        // `kept` may be outdated: the log may have the directory again, and then it must not be moved aside.
         Ok((kept.contains(&id) && self.is_deleted_in_log(id)?).then_some((id, row)))
     }
 

@@ -4,6 +4,11 @@
 //! *ignored* by its path here, and a record is *hidden* if its path in the log is ignored. The two differ only while a
 //! rename is under way. A *kept* directory is one that the log has deleted, and that stays on this disk for its ignored
 //! files. A *pin* keeps a name ignored on this host after it has lost its rule.
+//!
+//! The cluster's *level* says which features all of its nodes have. Until it is raised, a node must act like the older
+//! versions, or hosts would treat the same change differently. `untracks` holds from the level at which ignored files
+//! leave the log's tree. A *dormant* row is that of an ignored file, and stays as it is so that its base can tell which
+//! side has changed when the rule goes.
 
 use pickbox_fs::{Dir, FolderError, Found};
 use pickbox_types::name::{Name, RelPath};
@@ -32,6 +37,8 @@ impl Engine {
         let Some(base) = &row.base else { return Ok(IgnoreState::Untracked) };
         let Some(record) = self.index.record(base.id)? else {
             // Rules that are still being fetched may turn out not to ignore it, and then the log has deleted it.
+            // Without its row, the file would be sent again as a new one. At earlier levels the record can only have
+            // gone by a real deletion, which the row must remember for the same reason.
             let has_left = self.untracks() && rule.is_known();
             return Ok(if has_left { IgnoreState::Untracked } else { IgnoreState::Dormant });
         };
@@ -39,7 +46,8 @@ impl Engine {
             return Ok(IgnoreState::Dormant);
         }
         // It is ignored here and not in the log, so one side has renamed it. If that was the log, the file has to
-        // follow.
+        // follow. Only a file that is on this disk at another place than its base was moved by a user. Taking the log's
+        // rename for that would delete the file on all other hosts.
         let moved = row.seen.is_some() && self.place_of(row)? != base.view.place;
         Ok(if moved { IgnoreState::MovedAway } else { IgnoreState::Replicated })
     }
@@ -101,6 +109,7 @@ impl Engine {
                 self.cancel_offer(id);
                 if let Some(base) = &row.base {
                     self.lifecycle.suspects.remove(&base.id);
+                    // If both the disk and the log have lost the file, the row has nothing left to remember.
                     let is_over = row.seen.is_none() && self.index.record(base.id)?.is_none();
                     if is_over {
                         self.set_row(id, None)?;
@@ -186,7 +195,8 @@ impl Engine {
         let Ok(below) = below else { return Ok(false) };
         // A user may remove it at any moment.
         let Found::Present(names) = below.names() else { return Ok(false) };
-        // Without rules, an empty directory has nothing to be kept for.
+        // Without rules, an empty directory has nothing to be kept for. One with entries is examined even then, since
+        // the work files of package managers are ignored without a rule.
         if names.is_empty() && self.sightings.ignoring.is_empty() {
             return Ok(false);
         }
@@ -334,6 +344,9 @@ impl Engine {
                     self.drop_rows_from(local)?;
                     return Err(WaitReason::Retry.into());
                 }
+                // A file that is gone has no edit to lose. A directory has no content, and its times change with each
+                // entry. `stands_as_seen` compares the file on the disk with its row. Without this check, the move
+                // would make private edits of an ignored file a change for all hosts.
                 let has_changed = row.seen.is_some()
                     && !is_directory(&row)
                     && !self.stands_as_seen(row.parent, &row.name)?;
@@ -383,7 +396,8 @@ impl Engine {
                 return Ok(moved?);
             }
         }
-        // It cannot be moved. Only content that the log has may leave the folder.
+        // It cannot be moved. Only content that the log has may leave the folder. Any other is an edit that only this
+        // host has, so it stays as a new file.
         if row.base.as_ref().is_some_and(|base| base.view.body == actual.body) {
             return self.take_away(local);
         }
@@ -432,6 +446,8 @@ impl Engine {
             };
             stack.push((dir, record, Some(name)));
             let Some(record) = self.index.record(id)? else { continue };
+            // A replicated file is not deleted this way: it has a row and a deletion of its own, or another host has
+            // just made it.
             if !self.is_hidden(id, &record)? {
                 continue;
             }

@@ -107,7 +107,8 @@ impl Engine {
     /// Opens a file and its copy. `None` if the version is not to be copied, or cannot be.
     fn begin_copy(&self, version: LastVersion) -> Option<Copying> {
         let history = &self.disk.history;
-        // Unlike a move into the history, a copy takes new space, and must not fill the disk.
+        // Unlike a move into the history, a copy takes new space, and must not fill the disk. Nor may it exceed what
+        // the history is allowed to hold. A content that the history has already needs no second copy.
         let has_room = version.size <= history.room().bytes.min(self.free_bytes() / 2);
         let (directory, name) = version.path.split()?;
         if !has_room || history.has(version.content) {

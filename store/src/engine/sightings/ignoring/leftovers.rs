@@ -48,7 +48,8 @@ impl Engine {
                 self.sightings.ignoring.trails.remove(&entry);
             } else if self.ignored_here(&path, stat.kind == Kind::Directory)?.is_some() {
                 // Programs such as pip rename a directory before they delete it. The file then stays ignored by a
-                // *pin*, and the rule `ignored=disposable` matches the path that the pin remembers.
+                // *pin*, and the rule `ignored=disposable` matches the path that the pin remembers. An entry that is
+                // not ignored never gets here: it may be a new file that has yet to be sent, whatever that rule says.
                 let pin = key.and_then(|key| self.sightings.ignoring.pins.get(key, &name));
                 self.remove_disposable(&dir, name, pin.map_or(path, |pin| pin.origin().clone()));
             }
@@ -94,7 +95,9 @@ impl Engine {
         parent: LocalId,
         name: &Name,
     ) -> bool {
-        // RACE: a server that binds the name anew between the test and the removal loses its socket.
+        // RACE: a server that binds the name anew between the test and the removal loses its socket. Only `Exists` says
+        // that something has the name. `protects_ignored` is the test for the cluster's level, which says what all of
+        // its nodes can do.
         matches!(error, FolderError::Exists(_))
             && self.protects_ignored()
             && self.dir(parent).is_ok_and(|dir| {

@@ -7,6 +7,11 @@
 //! watcher reports meanwhile is judged on the spot.
 //!
 //! An *adoption* is the comparison of an existing folder with the log, when a host joins with files.
+//!
+//! The cluster's *level* says which features all of its nodes have. Until it is raised, a node must act like the older
+//! versions, or hosts would treat the same change differently. `protects_ignored` holds from the level that brings
+//! pins. `certainly_by` counts only real lines, while `by` also matches everything below an ignore file that is still
+//! being fetched.
 
 use std::sync::Arc;
 
@@ -67,6 +72,8 @@ impl PinLoss {
         let has_no_age = stat.btime == Time::default();
         // The clock was set back.
         let is_from_the_future = stat.btime.secs > now.secs.saturating_add(1);
+        // `was_there` compares its birth time with the loss. In the two other cases that proves nothing, and an old
+        // secret would pass as a new file and be sent.
         was_there(stat, self.since) || has_no_age || is_from_the_future
     }
 }
@@ -184,6 +191,8 @@ impl Engine {
         if !may_have_had_pin || has_row || kind == Kind::Special || is_ignore_file(&name) {
             return Ok(Suspicion::None);
         }
+        // If the pins themselves are there, only a file that a rule may have covered is in doubt. Withholding all
+        // others would make each ordinary rejoin wait for the admin.
         if !self.has_lost_all_pins(loss.lost) && !self.may_have_had_rule(path, is_directory)? {
             return Ok(Suspicion::None);
         }
@@ -228,7 +237,9 @@ impl Engine {
         match lost {
             Lost::Pins => true,
             Lost::Rows => false,
-            // A folder with the mark of another host is a copy, for which this host never had pins.
+            // A folder with the mark of another host is a copy, for which this host never had pins. That is certain
+            // only if the number is that of a member with another id and another name: a host that joins again may get
+            // a new id while its former one is still listed. A number that no member has may have been this host's too.
             Lost::StateOf(number) => !self.index.members().members.iter().any(|member| {
                 member.id.get() == number && member.id != self.me && member.name != self.name
             }),
@@ -308,6 +319,8 @@ impl Engine {
         path: &RelPath,
         stat: &Stat,
     ) -> Result<bool, Fatal> {
+        // Only a host that joins again with its former folder has the log's files without rows. Elsewhere they have
+        // rows, and are never judged here.
         if !self.adopts_former() {
             return Ok(false);
         }
@@ -316,6 +329,7 @@ impl Engine {
         // It left the cluster by a rule, and each host has kept its own. So the past does not make it a replicated file.
         let was_untracked =
             ended.first().is_some_and(|change| change.more.note == Some(ChangeNote::Untracked));
+        // If the log has a file at that path again, the path is replicated, and the versions count.
         if was_untracked && current.is_none() {
             return Ok(false);
         }
@@ -327,6 +341,8 @@ impl Engine {
             .chain(former.map(|state| (state.body, state.attributes.mtime)))
             .chain(kept.into_iter().map(|row| (row.body, row.attributes.mtime)));
         let read = match stat.kind {
+            // The log has had files below it. It is not pinned as a whole, which would keep those from being brought up
+            // to date, and its entries are judged one by one.
             Kind::Directory if self.index.has_history_below(path)? => return Ok(true),
             Kind::Directory => Found::Present(Body::Directory),
             Kind::Symlink => {

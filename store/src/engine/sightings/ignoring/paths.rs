@@ -42,6 +42,7 @@ impl Engine {
             self.refresh_rules()?;
             rule = self.sightings.ignoring.pinned.here.by(path, is_dir);
         }
+        // A line or a pin goes first, so that no wait begins for a name of rpm that is ignored anyway.
         if rule.is_none()
             && let Some(work_file) = self.work_file_at_or_above(path, is_dir)?
         {
@@ -101,6 +102,8 @@ impl Engine {
             if let Some(local) = local
                 && let Some(path) = self.path_of_row(local)?
                 // A directory that lost its name to another one still has the same path. The one that is there wins.
+                // `is_standing` says that the path still leads to this one. Otherwise its rules would replace those
+                // that protect the other's files.
                 && (!here.contains_key(&path) || self.is_standing(local)?)
             {
                 here.insert(path, rules);

@@ -4,6 +4,11 @@
 //! The file may be a secret, so in doubt a pin stays. Pins are stored by the inode of their directory. A *home* is the
 //! former path of a moved directory, a *trail* says what became of one of its ignored entries, and a *gap* is a part of
 //! it that could not be searched yet.
+//!
+//! The cluster's *level* says which features all of its nodes have. Until it is raised, a node must act like the older
+//! versions, or hosts would treat the same change differently. `protects_ignored` holds from the level that brings
+//! pins, and `untracks` from the one that brings the rule `unignore`. `certainly_by` counts only real lines, while `by`
+//! also matches everything below an ignore file that is still being fetched.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -140,6 +145,8 @@ impl Engine {
         let pins = &self.sightings.ignoring.pins;
         let mut inherited = Vec::new();
         for (former, _) in pins.paths().iter().filter(|(_, last)| **last == path) {
+            // A directory that still has a row has only moved, and took its ignored files along. Its pins would keep
+            // back unrelated files of the same names here.
             if self.row_of_directory(*former)?.is_none() {
                 inherited
                     .extend(pins.names_in(*former).map(|(name, pin)| (name.clone(), pin.clone())));
@@ -233,6 +240,7 @@ impl Engine {
 
     /// Ends the pins that `unignore=always` covers.
     pub(in crate::engine) fn release_pins_by_rule(&mut self) -> Result<(), Fatal> {
+        // This only saves going through all pins.
         if !self.index.rules().has(&Assignment::Unignore(Unignoring::Always)) {
             return Ok(());
         }
@@ -277,6 +285,8 @@ impl Engine {
     pub(in crate::engine) fn check_pins_soon(&mut self) {
         let ignoring = &mut self.sightings.ignoring;
         let pins = &ignoring.pins;
+        // A check ends pins and homes, repeats a failed write of the pins, and searches the gaps again. With none of
+        // these, the timer would only wake an idle engine.
         if pins.has_names()
             || pins.is_unsaved()
             || !pins.homes().is_empty()
@@ -325,6 +335,7 @@ impl Engine {
         let mut is_undecided = false;
         let mut has_lost_file = false;
         let has_removed = self.sightings.ignoring.pins.retain_in(key, |name, pin| {
+            // A file is gone only if its directory can be opened and surely lacks it. A failed look must not end a pin.
             let is_gone = dir.as_ref().is_some_and(|dir| dir.look(name) == Found::Absent);
             if row.is_some() && !is_gone {
                 pin.absent_since_ms = None;
@@ -332,6 +343,8 @@ impl Engine {
                 // its name says nothing about its files.
                 return match &path {
                     Some(path) if is_standing => {
+                        // Rules that are still being fetched do not count: they may turn out not to match, and the file
+                        // would be sent.
                         rules.certainly_by(&path.join(name), pin.is_directory).is_none()
                     }
                     _ => true,

@@ -54,6 +54,7 @@ impl Engine {
         id: LocalId,
         row: &Placed,
     ) -> Result<(), Fatal> {
+        // Without rules nothing was dormant, and a file has no rows below it.
         if self.sightings.ignoring.is_empty() || !is_directory(row) {
             return Ok(());
         }
@@ -71,6 +72,7 @@ impl Engine {
         let ids: BTreeSet<LocalId> = self.pending.ids().collect();
         for id in ids {
             let Some(row) = self.row(id)? else { continue };
+            // Settling an ignored row withdraws its change, which would otherwise be sent against the new rule.
             if self.ignore_state(id, &row)? != IgnoreState::Replicated {
                 self.settle(id)?;
             }
@@ -101,6 +103,7 @@ impl Engine {
                     let Some(record) = self.index.record(id)? else { continue };
                     let at = path.join(&name);
                     let is_dir = record.body == Body::Directory;
+                    // It is still ignored, and so is all below it.
                     if now.by(&at, is_dir).is_some() {
                         continue;
                     }

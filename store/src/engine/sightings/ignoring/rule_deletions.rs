@@ -4,6 +4,10 @@
 //! each host *pins* them, which keeps them ignored without a line. `rsync --delete`, `git checkout` and restores do
 //! that without anybody thinking of the rules, and a secret that has spread cannot be recalled. The rule `unignore`
 //! decides otherwise.
+//!
+//! The cluster's *level* says which features all of its nodes have. Until it is raised, a node must act like the older
+//! versions, or hosts would treat the same change differently. `protects_ignored` holds from the level that brings
+//! pins, and `untracks` from `Level::UNTRACK` on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,6 +42,8 @@ impl Engine {
     /// Earlier levels do not have the operation.
     pub(in crate::engine) fn keeps_ignored(&self, id: LocalId, row: &Placed) -> Option<Op> {
         let is_gone = row.seen.is_none() && is_ignore_file(&row.name);
+        // `deleted` is kept only in memory, so after a restart only the row tells of the deletion. The row in turn
+        // forgets it when a new file takes the name.
         let was_deleted = is_gone || self.sightings.ignoring.deleted.contains(&id);
         let base = row.base.as_ref()?;
         if !was_deleted || !self.protects_ignored() {
@@ -99,6 +105,8 @@ impl Engine {
         }
         let name = Name::made(IGNORE_FILE.to_owned());
         let read = self.dir(id).and_then(|dir| dir.read_small(&name, IGNORE_BYTES_MAX));
+        // These two errors, a refusal and any other failure such as one of the disk, leave open what the file says. The
+        // others mean that there is no such file, or that a user is writing a new version.
         if let Err(FolderError::Blocked { .. } | FolderError::Other { .. }) = read {
             // Its rules may be all that protects a file, so nothing in the directory is sent until it can be read.
             self.sightings.ignoring.unread.insert(id);
@@ -106,7 +114,9 @@ impl Engine {
         let (Ok((stat, Some(text))), Some(path)) = (read, self.path_of_row(id)?) else {
             return Ok(());
         };
-        // An ignore file from after the join is a user's edit, and not an outdated one.
+        // An ignore file from after the join is a user's edit, and not an outdated one. Its rules are about to be
+        // proposed, so nothing is lost. The age is tested only on a host that joins again (`adopts_former`). The scan
+        // after a power outage calls this too, for a file that it has found outdated already.
         if self.adopts_former() && !self.precedes_adoption(&stat) {
             return Ok(());
         }
@@ -132,6 +142,7 @@ impl Engine {
         for (id, old) in former {
             // A file that has moved to another directory is lost to this one.
             let new = self.sightings.ignoring.files.get(&id).filter(|new| new.dir == old.dir);
+            // Only its attributes have changed, so no file has lost its line.
             if new.is_some_and(|new| new.content == old.content) {
                 continue;
             }

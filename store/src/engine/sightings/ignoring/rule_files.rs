@@ -117,7 +117,8 @@ impl Engine {
         for (id, file) in &self.sightings.ignoring.files {
             let mut text = file.rules.text();
             // A text that does not fit into the main row gets a row of its own. That is named by its content, so it is
-            // written only once, however many files share it and however often other rules change.
+            // written only once, however many files share it and however often other rules change. `insert` is false if
+            // another file of this call had the same text, and `former` has the rows that exist already.
             if let Some(text) = text.take_if(|text| text.len() > room)
                 && text_rows.insert(file.content)
                 && !former.contains(&file.content)
@@ -177,6 +178,8 @@ impl Engine {
         id: FileId,
         content: ContentId,
     ) -> Result<Option<Vec<u8>>, Fatal> {
+        // The bytes of an empty file are known without a search. Its rules must not count as unknown, which would stop
+        // all below it.
         if content == ContentId::of(&[]) {
             return Ok(Some(Vec::new()));
         }

@@ -39,12 +39,14 @@ impl Engine {
                 let rule = pin.rule();
                 let is_directory = pin.is_directory;
                 let has_line = |path| ignoring.here.by(path, is_directory).is_some();
-                // The pin is in force, its file exists, and no line ignores it anyway.
+                // The pin is in force, its file exists, and no line ignores it anyway. Otherwise the pin keeps nothing
+                // back, and the admin would be asked about a file for no reason.
                 let is_only_pinned = ignoring.pinned.here.pins().contains_key(&path)
                     && pin.absent_since_ms.is_none()
                     && !has_line(&path);
                 // Its line still matches the former path. Or the ignore file has moved too, and some file still has the
-                // line.
+                // line. That counts only if the pinned file has moved. Otherwise its own line is really lost, and an
+                // equal one elsewhere would hide the problem.
                 let has_left_its_line = || {
                     has_line(pin.origin())
                         || (path != *pin.origin() && lines.contains(rule.pattern.trim().as_bytes()))
@@ -54,7 +56,8 @@ impl Engine {
                     && self.unignoring(&path, is_directory) == Unignoring::default()
                     && (rule.is_presumed() || (!is_deleted && !has_left_its_line()));
                 // The cluster has a file at this path. The pinned one may be an edit of it, and the host would differ
-                // from the others without a word. So this is a problem even with `unignore=never`.
+                // from the others without a word. So this is a problem even with `unignore=never`. With a known rule,
+                // the file was ignored on purpose, and is no such edit.
                 let is_in_the_way =
                     is_only_pinned && rule.is_presumed() && self.index.resolve(&path)?.is_some();
                 let entry = PinnedEntry { path: path.clone(), is_directory };

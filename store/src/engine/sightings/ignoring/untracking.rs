@@ -6,6 +6,10 @@
 //! Versions up to 0.5.0 do not see the rules of a file that has to be converted, such as one in UTF-16. They have
 //! replicated files against them, and would send each one again that leaves the tree. So these rules take out only what
 //! is there when their file changes or a directory moves. Other records are *spared*: they stay, dormant.
+//!
+//! Such a rule is called *converted*. The cluster's *level* says which features all of its nodes have; below this one,
+//! some could not apply the operation. `certainly_by` counts only real lines, while `by` also matches everything below
+//! an ignore file that is still being fetched.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -82,7 +86,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Queues a directory of the log to be searched for ignored records.
+    /// Queues a directory of the log to be searched for ignored records. Without any ignore file there are none, and
+    /// reading all records below it is saved.
     pub(in crate::engine) fn search_for_ignored(&mut self, directory: FileId) {
         if self.untracks() && !self.sightings.ignoring.files.is_empty() {
             self.sightings.ignoring.untracking.unsearched.insert(directory);
@@ -147,7 +152,8 @@ impl Engine {
         // Rules whose bytes are not here yet cover everything, and must take nothing out.
         let path =
             self.index.path_of(id)?.filter(|path| rules.certainly_by(path, is_directory).is_some());
-        // In or above a directory of another writer, only that writer can take records out of the tree.
+        // In or above a directory of another writer, only that writer can take records out of the tree. The log would
+        // refuse this node's operation, and it would be proposed again for ever.
         let path = path.filter(|path| {
             self.writers.fence_at(path, pickbox_types::writers::Reach::Tree).is_none()
         });
@@ -178,6 +184,8 @@ impl Engine {
                 let is_from_above = |changed: &RelPath| {
                     rule.file.split().is_some_and(|(directory, _)| changed.is_within(&directory))
                 };
+                // If a converted rule always counted, an old node would send the file and this one would take it out,
+                // in turns for ever.
                 if !rules.is_converted(&rule) || changed.as_ref().is_some_and(is_from_above) {
                     found.push((Reverse(path.names().count()), id));
                 } else {
@@ -249,6 +257,8 @@ impl Engine {
             self.keep_last_version(&row, content, size);
         }
         let is_in_place = self.file_of(row.parent)? == Some(last.parent) && row.name == last.name;
+        // A file at the record's place stays even if the rule has gone since. One elsewhere stays if it is ignored
+        // there, since an ignored file is never removed.
         if !is_in_place && !self.is_ignored_row(id, &row)? {
             // It never came to the ignored path on this disk, so it is deleted like any other file.
             return Ok(());

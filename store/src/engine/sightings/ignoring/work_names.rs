@@ -36,6 +36,7 @@ impl Engine {
             let is_included = ignoring.here.includes(&work, is_dir || work != *path);
             // A name that has a row or a record is replicated already. Ignoring it would leave the hosts with different
             // files.
+            // A name that has outlasted the wait is a user's file, and could never get its row if it stayed ignored.
             if !is_included
                 && !ignoring.rpm_names.has_outlasted(&work)
                 && self.resolve_local(&work)?.is_none()
@@ -50,6 +51,7 @@ impl Engine {
     /// Begins the wait for a work file, if it has a name of rpm and does not wait yet. The names of dpkg are ignored
     /// for good.
     pub(super) fn note_work_file(&mut self, path: RelPath) -> Result<(), Fatal> {
+        // If each look began the wait anew, a file that is looked at often would never be replicated.
         if rpm_digits(path.as_bytes()).is_none()
             || self.sightings.ignoring.rpm_names.is_waiting(&path)
         {
