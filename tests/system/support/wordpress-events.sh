@@ -188,8 +188,20 @@ event_reboot() {
   start "$writer"
 }
 
+# The days of this month are a minute apart, and three failures in half an hour are rightly a problem that lasts. So
+# before a third, the service is stopped and started, which makes the cluster forget the others as a day would.
+forget_earlier_failures() {
+  local former=$writer
+  (($(jq '.writers[0].service.failures_ms | length' "$work/status.json") >= 2)) || return 0
+  run "$writer" 'pickbox service stop wordpress && pickbox service start wordpress'
+  within 120 is_settled
+  [[ $writer == "$former" ]] || fail "the site has moved from $former to $writer"
+  within 60 is_served_since "$(now_ms)"
+}
+
 event_hung_database() {
   may_mail=yes
+  forget_earlier_failures
   on "$writer" pkill -STOP -x mariadbd
   within 240 is_served_since "$(now_ms)"
   within 300 is_settled
@@ -201,6 +213,7 @@ event_hung_database() {
 event_full_disk() {
   local log=$work/$writer/srv/log filler
   may_mail=yes
+  forget_earlier_failures
   fallocate -l "$(($(df --output=avail -B1 "${log%/*}" | tail -n 1) - 1000000))" "$log"
   (trap - EXIT && until [[ -e $work/stop || -e $work/freed ]]; do cat /dev/zero >>"$log" 2>/dev/null || sleep 0.1; done) &
   filler=$!
