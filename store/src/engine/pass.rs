@@ -130,7 +130,6 @@ impl Engine {
         self.refuse_writes_without_space();
         self.give_up_reads(&Answer::NoSpace);
         self.give_up_flushes(&Answer::NoSpace);
-        // An approved deletion may be what frees the disk.
         self.holds_pass()?;
         self.rejections_pass()?;
         self.answer_change_polls();
