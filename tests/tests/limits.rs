@@ -76,7 +76,7 @@ mod tests {
         ("changed names in memory", &[("watch/src/dirty.rs", "MARKS_MAX")]),
         ("requests to the watcher", &[("watch/src/run.rs", "ASKS_MAX")]),
         ("members", &[("raft/core/src/limits.rs", "MEMBERS_MAX")]),
-        ("node name", &[("raft/src/identity.rs", "NAME_BYTES_MAX")]),
+        ("node name", &[("store/support/src/host_name.rs", "NAME_BYTES_MAX")]),
         (
             "large files being sent, received",
             &[

@@ -2,7 +2,7 @@
 //!
 //! A database allocates its files ahead, and then relies on being able to overwrite a page on a full disk. If the zeros
 //! inside a page were a hole, that write would stop halfway and tear the page. So holes are made only in whole, aligned
-//! *spans*, each of which is as large as the largest page of InnoDB, PostgreSQL and SQLite.
+//! *spans*, each of which is as large as the largest page of the usual databases.
 
 use std::io;
 use std::ops::Range;

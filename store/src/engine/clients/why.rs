@@ -14,6 +14,7 @@ use pickbox_types::ignored::{IGNORE_FILE, RuleRef};
 use pickbox_types::name::RelPath;
 use pickbox_types::record::{Body, FileId, Record};
 use pickbox_types::requests::{Answer, Request};
+use pickbox_types::stat;
 use pickbox_types::why::{
     Agreed, Deleted, Disk, FileOnDisk, Kind, NodeFacts, REASONS_MAX, Reason, RuleLine,
     VersionSummary, WhyReport,
@@ -27,7 +28,6 @@ use crate::engine::gates::{Activity, Halt};
 use crate::engine::pending::explanation::Explanation;
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
-use crate::folder;
 use crate::placed::LocalId;
 
 /// Why a work file is not replicated.
@@ -140,9 +140,9 @@ impl Engine {
         if self.is_side_file(path) {
             reasons.push(Reason::SideFile);
         }
-        let is_directory = stat.is_surely(|stat| stat.kind == folder::Kind::Directory);
+        let is_directory = stat.is_surely(|stat| stat.kind == stat::Kind::Directory);
         self.ignore_reasons(path, is_directory, &mut reasons)?;
-        let is_file = stat.is_surely(|stat| stat.kind == folder::Kind::File);
+        let is_file = stat.is_surely(|stat| stat.kind == stat::Kind::File);
         // SQLite databases and their side files (journals) do not wait for their close, so being open explains nothing.
         // The daemon is confined, so the client looks up which programs have the file open. Only a regular file is
         // opened for the test.
@@ -206,7 +206,7 @@ impl Engine {
         &self,
         row: Option<LocalId>,
         record: Option<&(FileId, Record)>,
-        stat: &folder::Stat,
+        stat: &stat::Stat,
     ) -> Result<bool, Fatal> {
         let Some((id, record)) = record else { return Ok(false) };
         if *id == FileId::ROOT {
@@ -218,7 +218,7 @@ impl Engine {
         let seen = row.seen.is_some_and(|seen| {
             // The size and time of a directory change with its entries, so only its inode counts.
             let same = seen.stat.same_inode(stat)
-                && (stat.kind == folder::Kind::Directory || seen.stat.same_content_hint(stat));
+                && (stat.kind == stat::Kind::Directory || seen.stat.same_content_hint(stat));
             same && seen.body.as_ref() == Some(&record.body)
         });
         Ok(base && seen)
@@ -290,7 +290,7 @@ impl Engine {
     fn has_changed(&self, id: LocalId, stat: &Found) -> Result<bool, Fatal> {
         Ok(match (self.seen_stat(id)?, stat) {
             // The size and time of a directory change with its entries, so only its inode counts.
-            (Some(seen), Found::Present(stat)) if stat.kind == folder::Kind::Directory => {
+            (Some(seen), Found::Present(stat)) if stat.kind == stat::Kind::Directory => {
                 !seen.same_inode(stat)
             }
             (Some(seen), Found::Present(stat)) => !seen.same_content_hint(stat),
@@ -348,14 +348,14 @@ fn version_summary(record: &Record) -> VersionSummary {
 }
 
 /// The directory entry as reports show it.
-fn stands(stat: &folder::Stat, dev: u64) -> FileOnDisk {
+fn stands(stat: &stat::Stat, dev: u64) -> FileOnDisk {
     let kind = match stat.kind {
-        folder::Kind::File => Kind::File,
-        folder::Kind::Directory => Kind::Directory,
-        folder::Kind::Symlink => Kind::Symlink,
+        stat::Kind::File => Kind::File,
+        stat::Kind::Directory => Kind::Directory,
+        stat::Kind::Symlink => Kind::Symlink,
         // `dev` is the folder's device, so this entry is on another file system.
-        folder::Kind::Special if stat.dev != dev => Kind::Mounted,
-        folder::Kind::Special => Kind::Special,
+        stat::Kind::Special if stat.dev != dev => Kind::Mounted,
+        stat::Kind::Special => Kind::Special,
     };
     FileOnDisk { kind, size: stat.size, mtime: stat.mtime.secs, ino: stat.ino, dev: stat.dev }
 }

@@ -13,7 +13,6 @@ use crate::engine::cluster::retention_schedule::{PRUNE_EVERY_MS, PRUNE_MORE_MS, 
 use crate::engine::cluster::row_thinning::{PAGE_ROWS, RowThinning};
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::folder;
 
 /// The result of comparing the members' clocks is valid for so long.
 const TRUST_MS: u64 = 10 * PRUNE_EVERY_MS;
@@ -41,7 +40,7 @@ impl Engine {
         if !is_trusted && (is_old || self.index.oldest_change_ms()?.is_some_and(|ms| ms < old)) {
             self.ask_for_clocks()?;
         }
-        let total = folder::Space::of(&self.disk.staging).ok().map(|space| space.total);
+        let total = pickbox_fs::Space::of(&self.disk.staging).ok().map(|space| space.total);
         // A file system may report a size of zero. That counts as unknown, since a limit of no rows would remove all.
         let rows_max = rows_max(total.filter(|total| *total > 0));
         #[cfg(test)]

@@ -10,7 +10,6 @@ use pickbox_types::requests::Answer;
 
 use crate::engine::disk::space::Room;
 use crate::engine::state::Engine;
-use crate::folder;
 
 /// The most bytes of small contents from other hosts that a node on its reserve keeps in memory.
 const RESERVE_INCOMING_BYTES: usize = 64 << 20;
@@ -85,13 +84,13 @@ impl Engine {
     /// The free space of the folder's file system, or of the index's if that has less.
     fn room(&self) -> Room {
         // If the file system does not tell, a failed write will.
-        let space = folder::Space::of(&self.disk.staging).ok();
+        let space = pickbox_fs::Space::of(&self.disk.staging).ok();
         let mut room = Room {
             bytes: space.map_or(u64::MAX, |space| space.bytes_left()),
             files: space.map_or(u64::MAX, |space| space.files_left()),
         };
         if !self.disk.state.shares_file_system()
-            && let Ok(of_index) = self.disk.state.dir().and_then(|dir| folder::Space::of(&dir))
+            && let Ok(of_index) = self.disk.state.dir().and_then(|dir| pickbox_fs::Space::of(&dir))
         {
             room.bytes = room.bytes.min(of_index.bytes_left());
             room.files = room.files.min(of_index.files_left());
@@ -116,7 +115,8 @@ impl Engine {
 
     /// The free and total bytes that STATUS reports.
     pub(in crate::engine) fn disk(&self) -> Option<DiskSpace> {
-        let folder::Space { total, free, .. } = folder::Space::of(&self.disk.staging).ok()?;
+        let pickbox_fs::Space { total, free, .. } =
+            pickbox_fs::Space::of(&self.disk.staging).ok()?;
         (total > 0).then_some(DiskSpace { free_bytes: free, total_bytes: total })
     }
 

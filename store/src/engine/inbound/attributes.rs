@@ -41,10 +41,11 @@ impl Engine {
             // More users could read the directory, which still has files that the log removed while it was private.
             return Err(WaitReason::RemovalsFirst.into());
         }
-        let checked = dir
-            .stat(&row.name)
-            .and_then(|now| self.check_no_unseen_edit(&dir, row.parent, &row.name, &seen, &now));
-        if let Err(error) = checked {
+        let mut check = || {
+            let now = dir.stat(&row.name)?;
+            self.check_no_unseen_edit(&dir, row.parent, &row.name, &seen, &now)
+        };
+        if let Err(error) = check() {
             return self.examine_and_wait(error, row.parent, &row.name);
         }
         let mut properties = match &row.base {

@@ -16,7 +16,6 @@ use super::order::{
 use crate::engine::fatal::Fatal;
 use crate::engine::pending::reason::Blocker;
 use crate::engine::state::Engine;
-use crate::folder;
 use crate::placed::{LocalId, Placed};
 
 /// The engine and the draft that it works on.
@@ -101,7 +100,7 @@ impl Engine {
     fn change_of_known(
         &self,
         row: &Placed,
-        now: folder::Kind,
+        now: pickbox_types::stat::Kind,
         base: &Base,
         agreed: &Agreed,
     ) -> Result<PlannedChange, Fatal> {
@@ -113,7 +112,11 @@ impl Engine {
             kind: kind_of(&agreed.view.body),
             place: if moved { Part::Change } else { Part::Keep },
         };
-        let now = if now == folder::Kind::Directory { TreeKind::Directory } else { TreeKind::Leaf };
+        let now = if now == pickbox_types::stat::Kind::Directory {
+            TreeKind::Directory
+        } else {
+            TreeKind::Leaf
+        };
         let kind = if now == kind_of(&base.view.body) { was.kind } else { now };
         // An edit in place needs no other row first.
         if !moved && kind == was.kind {
@@ -131,13 +134,21 @@ impl Engine {
     }
 
     /// The change of a thing that the log does not have.
-    fn change_of_new(&self, id: LocalId, row: &Placed, now: folder::Kind) -> PlannedChange {
+    fn change_of_new(
+        &self,
+        id: LocalId,
+        row: &Placed,
+        now: pickbox_types::stat::Kind,
+    ) -> PlannedChange {
         if !self.pending.is_queued(id) {
             // It is not read yet, or not to be sent as it is. If it is a directory, the things in it wait for its future.
             return PlannedChange::Waits(Blocker::Unsettled);
         }
-        let kind =
-            if now == folder::Kind::Directory { TreeKind::Directory } else { TreeKind::Leaf };
+        let kind = if now == pickbox_types::stat::Kind::Directory {
+            TreeKind::Directory
+        } else {
+            TreeKind::Leaf
+        };
         let parent = row.parent;
         let name = row.name.clone();
         PlannedChange::Stand(Standing { parent, name, kind, was: None })
@@ -188,14 +199,14 @@ impl Places for Drafting<'_> {
             // (`is_large`): the two would wait for each other.
             (Some(now), base, _)
                 if !is_large
-                    && (now != folder::Kind::Directory || base.is_some())
+                    && (now != pickbox_types::stat::Kind::Directory || base.is_some())
                     && let Some(blocker) = engine.wait_for_offer(id)? =>
             {
                 Ok(PlannedChange::Waits(blocker))
             }
             // A directory that was moved or made readable waits for the earlier deletions in it. Otherwise `rm
             // secret/*; chmod 755 secret` would show the secrets on other hosts.
-            (Some(folder::Kind::Directory), ..)
+            (Some(pickbox_types::stat::Kind::Directory), ..)
                 if let Some(blocker) = engine.deletions_first(id, &row)? =>
             {
                 Ok(PlannedChange::Waits(blocker))
