@@ -38,9 +38,10 @@ pub(in crate::engine) enum Written {
 pub(super) fn writers(dir: &Dir, name: &Name) -> Writers {
     match dir.open_read(name).map(|file| file.lease()) {
         Ok(Lease::Busy) => Writers::Some,
-        Ok(Lease::Unknown) => Writers::Unknown,
         // A failure that may pass, as when descriptors run out, says nothing about writers.
-        Err(FolderError::Other { .. } | FolderError::Unstable(_)) => Writers::Unknown,
+        Ok(Lease::Unknown) | Err(FolderError::Other { .. } | FolderError::Unstable(_)) => {
+            Writers::Unknown
+        }
         // Otherwise the file is gone or is no regular file, or the daemon may never open it, so waiting would not help.
         Ok(Lease::Idle) | Err(_) => Writers::None,
     }

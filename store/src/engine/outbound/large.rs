@@ -56,19 +56,7 @@ impl Engine {
                 }
                 self.offer_failed(ticket)?;
             }
-            ContentEvent::Fetched(content) => {
-                self.contents.transfers.fetching.remove(&content);
-                self.contents.transfers.fetch_over(content);
-                self.contents.staging_gc.fetched(content);
-                // One fetch serves all that wait for the content: clients, repairs, files to place, and the history.
-                self.read_content_came(content)?;
-                self.repair_version(content)?;
-                self.repair_with(content)?;
-                self.share_staged(content);
-                self.content_came(content)?;
-                self.pinned_content_came(content)?;
-                self.old_version_came(content)?;
-            }
+            ContentEvent::Fetched(content) => self.staged_content_came(content)?,
             ContentEvent::Bytes(content, bytes) => {
                 self.contents.transfers.fetching.remove(&content);
                 self.contents.transfers.fetch_over(content);
@@ -107,6 +95,21 @@ impl Engine {
             ContentEvent::Stopped(why) => return Err(Fatal::Worker(why)),
         }
         Ok(())
+    }
+
+    /// A fetched content has arrived in staging.
+    fn staged_content_came(&mut self, content: ContentId) -> Result<(), Fatal> {
+        self.contents.transfers.fetching.remove(&content);
+        self.contents.transfers.fetch_over(content);
+        self.contents.staging_gc.fetched(content);
+        // One fetch serves all that wait for the content: clients, repairs, files to place, and the history.
+        self.read_content_came(content)?;
+        self.repair_version(content)?;
+        self.repair_with(content)?;
+        self.share_staged(content);
+        self.content_came(content)?;
+        self.pinned_content_came(content)?;
+        self.old_version_came(content)
     }
 
     /// A version has arrived as patches, the changed blocks of a service's file. That is enough for placing. Clients
