@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::io::{self, Read, Write};
 
 use pickbox_admin::mirror::{Chunk, FilePart, READ_BYTES_MAX};
-use pickbox_fs::File;
+use pickbox_fs::{File, Holes};
 use pickbox_store::contents::chunks::CHUNK_BYTES_MIN;
 use pickbox_store::contents::list_chunks;
 use pickbox_types::content_id::ContentId;
@@ -137,9 +137,9 @@ impl<'a> GrowingFile<'a> {
 
     pub(crate) fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.offset < self.former_size {
-            self.file.update_at(bytes, self.offset)?;
+            self.file.update_at(bytes, self.offset, Holes::Pages)?;
         } else {
-            self.file.write_sparse_at(bytes, self.offset)?;
+            self.file.write_sparse_at(bytes, self.offset, Holes::Pages)?;
         }
         self.hasher.update(bytes);
         self.offset += u64::try_from(bytes.len()).unwrap_or(0);

@@ -5,7 +5,7 @@
 
 use std::io;
 
-use pickbox_fs::{AccountUnknown, Accounts, Dir, File, Folder, FolderError, Properties};
+use pickbox_fs::{AccountUnknown, Accounts, Dir, File, Folder, FolderError, Holes, Properties};
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::owner::Ids;
 use pickbox_types::record::{Attributes, Body};
@@ -227,7 +227,7 @@ impl TreeWriter {
     /// If the disk or the name service fails. The writer is of no use then.
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), WriteError> {
         let Some(open) = &mut self.file else { return Ok(()) };
-        let written = open.file.write_sparse_at(bytes, open.offset);
+        let written = open.file.write_sparse_at(bytes, open.offset, Holes::Pages);
         open.offset += u64::try_from(bytes.len()).unwrap_or(0);
         // A hole at the end does not extend the file.
         let is_hollow = open.offset == open.size && bytes.last() == Some(&0);

@@ -89,6 +89,7 @@ pub use read::READ_TRIES_MAX;
 use rustix::io::Errno;
 pub use socket::SocketState;
 pub use space::{Space, free_bytes};
+pub use sparse::Holes;
 pub use write::{NewFile, Properties, UNFINISHED_FILE};
 pub use write_watch::{Probe, WriteWatch, Writes};
 pub use xattrs::{ReplicatedAttributes, UserAttributes};

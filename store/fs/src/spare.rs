@@ -10,7 +10,7 @@ use pickbox_types::name::Name;
 
 use super::file::PAGE_BYTES;
 use super::inherit::is_made_by_kernel;
-use super::{Dir, File, Properties};
+use super::{Dir, File, Holes, Properties};
 
 /// The mode of a file that was in the folder and is being updated. It differs from that of a new file, so that no later
 /// run uses such a file for another content.
@@ -67,7 +67,7 @@ impl File {
     ///
     /// # Errors
     /// As [`Self::write_all_at`]; `PermissionDenied` if that would change bytes that a reader may hold.
-    pub fn update_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+    pub fn update_at(&self, bytes: &[u8], offset: u64, holes: Holes) -> io::Result<()> {
         let mut present = vec![0; bytes.len()];
         // What cannot be read is written.
         let known = self.read_some_at(&mut present, offset).unwrap_or(0);
@@ -81,7 +81,7 @@ impl File {
         for run in differing_runs(&present, bytes, offset) {
             let run = run.start.max(fixed)..run.end;
             let at = offset + u64::try_from(run.start).unwrap_or_default();
-            self.write_sparse_at(bytes.get(run).unwrap_or_default(), at)?;
+            self.write_sparse_at(bytes.get(run).unwrap_or_default(), at, holes)?;
         }
         Ok(())
     }
@@ -150,8 +150,9 @@ mod tests {
         fs::remove_file(backup).unwrap();
         assert!(folder.root().open_to_update(&name, 3).is_none(), "it would not grow");
         let file = folder.root().open_to_update(&name, 5).unwrap();
-        assert!(file.update_at(b"newer", 0).is_err() && file.update_at(b"xer", 2).is_err());
-        file.update_at(b"lder", 1).unwrap();
+        assert!(file.update_at(b"newer", 0, Holes::Pages).is_err());
+        assert!(file.update_at(b"xer", 2, Holes::Pages).is_err());
+        file.update_at(b"lder", 1, Holes::Pages).unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"older");
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o077, 0);
         assert_eq!(listxattr(&path, &mut [0_u8; 256]), Ok(0));

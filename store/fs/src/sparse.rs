@@ -1,8 +1,4 @@
-//! Writes a file so that its long runs of zeros become holes.
-//!
-//! A database allocates its files ahead, and then relies on being able to overwrite a page on a full disk. If the zeros
-//! inside a page were a hole, that write would stop halfway and tear the page. So holes are made only in whole, aligned
-//! *spans*, each of which is as large as the largest page of the usual databases.
+//! Writes a file so that its runs of zeros become holes.
 
 use std::io;
 use std::ops::Range;
@@ -12,36 +8,67 @@ use rustix::io::Errno;
 use super::File;
 use super::file::PAGE_BYTES;
 
-/// The unit of holes. A span is either one hole, or has all its space on the disk.
+/// A *span* is as large as the largest page of the usual databases.
 const SPAN_BYTES: u64 = 64 * 1024;
 
+/// Which zeros of a file become holes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Holes {
+    /// Each page of 4 KiB that has only zeros. This takes the least space.
+    Pages,
+    /// Only whole, aligned spans of 64 KiB. Any other span gets all its space on the disk.
+    ///
+    /// This is for the files of services. A database allocates its files ahead, and then relies on being able to
+    /// overwrite one of its pages on a full disk. If the zeros inside that page were a hole, the write would stop
+    /// halfway and tear it.
+    Spans,
+}
+
+impl Holes {
+    fn unit_bytes(self) -> usize {
+        match self {
+            Self::Pages => PAGE_BYTES,
+            Self::Spans => usize::try_from(SPAN_BYTES).unwrap_or(usize::MAX),
+        }
+    }
+}
+
 impl File {
-    /// Writes all of the bytes. Aligned spans of 64 KiB that have only zeros become holes, if the file system supports
-    /// that. A hole does not extend the file.
+    /// Writes all of the bytes. Zeros become `holes`, if the file system supports that. A hole does not extend the file.
     ///
     /// # Errors
     /// As [`Self::write_all_at`].
-    pub fn write_sparse_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+    pub fn write_sparse_at(&self, bytes: &[u8], offset: u64, holes: Holes) -> io::Result<()> {
         let mut rest = bytes;
         let mut start = offset;
         while !rest.is_empty() {
-            let run = next_run(rest, start);
+            let run = next_run(rest, start, holes.unit_bytes());
             let (run_bytes, later) = rest.split_at(run.length);
             let range = start..start + u64::try_from(run.length).unwrap_or_default();
             start = range.end;
             rest = later;
 
-            let spans = whole_spans(&range);
-            let is_hole = run.filling == Filling::Zeros
-                && self.has_zeros_in(spans.start..range.start)
-                && self.has_zeros_in(range.end..spans.end)
-                && self.handle.punch_hole(spans.start, spans.end - spans.start).is_ok();
-            if !is_hole {
-                self.write_all_at(run_bytes, range.start)?;
+            if run.filling == Filling::Zeros && self.make_hole(&range, holes) {
+                continue;
+            }
+            self.write_all_at(run_bytes, range.start)?;
+            if holes == Holes::Spans {
                 self.allocate_around(&range)?;
             }
         }
         Ok(())
+    }
+
+    /// Turns a range into zeros by making a hole. False if the zeros have to be written instead.
+    fn make_hole(&self, zeros: &Range<u64>, holes: Holes) -> bool {
+        let hole = match holes {
+            // The kernel itself keeps a page that lies only partly in the range.
+            Holes::Pages => zeros.clone(),
+            Holes::Spans => whole_spans(zeros),
+        };
+        self.has_zeros_in(hole.start..zeros.start)
+            && self.has_zeros_in(zeros.end..hole.end)
+            && self.handle.punch_hole(hole.start, hole.end - hole.start).is_ok()
     }
 
     /// Whether the file has only zeros in this part of a span. Bytes beyond its end count as zeros.
@@ -86,7 +113,7 @@ fn is_zeros(bytes: &[u8]) -> bool {
     bytes.chunks(PAGE_BYTES).all(|page| [0; PAGE_BYTES].starts_with(page))
 }
 
-/// What a write puts into a span.
+/// What a write puts into a page or span.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Filling {
     Zeros,
@@ -100,21 +127,21 @@ struct Run {
     length: usize,
 }
 
-/// The first run of bytes that are to be written at `offset`. It has at least one byte.
+/// The first run of bytes that are to be written at `offset`, where holes consist of aligned units of `unit` bytes. It
+/// has at least one byte.
 ///
-/// Zeros in a part of a span are a run of their own, since the rest of that span decides whether they become a hole.
-fn next_run(bytes: &[u8], offset: u64) -> Run {
-    let span_length = usize::try_from(SPAN_BYTES).unwrap_or(usize::MAX);
-    let room = usize::try_from(SPAN_BYTES - offset % SPAN_BYTES).unwrap_or(usize::MAX);
+/// Zeros in a part of a unit are a run of their own, since the rest of that unit decides whether they become a hole.
+fn next_run(bytes: &[u8], offset: u64, unit: usize) -> Run {
+    let room = unit - usize::try_from(offset).map_or(1, |offset| offset % unit);
     let (first, rest) = bytes.split_at(bytes.len().min(room));
-    let later_spans = rest.chunks(span_length);
+    let later_units = rest.chunks(unit);
     if !is_zeros(first) {
-        let more: usize = later_spans.take_while(|span| !is_zeros(span)).map(<[u8]>::len).sum();
+        let more: usize = later_units.take_while(|later| !is_zeros(later)).map(<[u8]>::len).sum();
         return Run { filling: Filling::Data, length: first.len() + more };
     }
-    let is_whole_hole = |span: &&[u8]| span.len() == span_length && is_zeros(span);
-    let more: usize = if first.len() == span_length {
-        later_spans.take_while(is_whole_hole).map(<[u8]>::len).sum()
+    let is_whole_hole = |later: &&[u8]| later.len() == unit && is_zeros(later);
+    let more: usize = if first.len() == unit {
+        later_units.take_while(is_whole_hole).map(<[u8]>::len).sum()
     } else {
         0
     };
@@ -159,7 +186,8 @@ mod tests {
                 pieces.reverse();
             }
             for (number, piece) in pieces {
-                file.write_sparse_at(piece, (number * piece_length).try_into().unwrap()).unwrap();
+                let offset = (number * piece_length).try_into().unwrap();
+                file.write_sparse_at(piece, offset, Holes::Spans).unwrap();
             }
             let path = home.path().join("table");
             prop_assert!(fs::read(&path).unwrap() == content);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use pickbox_fs::{Dir, File, Folder, FolderError};
+use pickbox_fs::{Dir, File, Folder, FolderError, Holes};
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::stat::Stat;
 use rustix::io::Errno;
@@ -172,14 +172,14 @@ pub(crate) fn slice_of(buffer: &mut [u8], rest: u64) -> &mut [u8] {
     buffer.get_mut(..len).unwrap_or_default()
 }
 
-/// Copies the first `size` bytes of a file into an empty one. Holes stay holes.
-pub(crate) fn copy(from: &File, to: &File, size: u64) -> std::io::Result<()> {
+/// Copies the first `size` bytes of a file into an empty one. Its zeros become `holes`.
+pub(crate) fn copy(from: &File, to: &File, size: u64, holes: Holes) -> std::io::Result<()> {
     to.resize(size)?;
     let mut buffer = vec![0; PIECE_BYTES];
     for offset in (0..size).step_by(PIECE_BYTES) {
         let piece = slice_of(&mut buffer, size - offset);
         from.read_exact_at(piece, offset)?;
-        to.write_sparse_at(piece, offset)?;
+        to.write_sparse_at(piece, offset, holes)?;
     }
     Ok(())
 }

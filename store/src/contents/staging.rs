@@ -9,9 +9,10 @@
 
 use std::ops::Range;
 
-use pickbox_fs::{Dir, File, FolderError, free_bytes};
+use pickbox_fs::{Dir, File, FolderError, Holes, free_bytes};
 use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
 use pickbox_types::name::Name;
+use pickbox_types::zones::Zone;
 use rustix::io::Errno;
 
 use super::file_hash::{CheckedFile, check_file};
@@ -139,6 +140,7 @@ pub(crate) struct Partial {
     file: File,
     size: u64,
     reservation: Reservation,
+    holes: Holes,
     /// Its directory, if the file had bytes before, most of which are right.
     reused_in: Option<Dir>,
     written: u64,
@@ -177,6 +179,7 @@ impl Partial {
             file,
             size,
             reservation,
+            holes: Holes::Pages,
             reused_in: None,
             written: 0,
             flushed: 0,
@@ -240,6 +243,7 @@ impl Partial {
             file,
             size,
             reservation,
+            holes: Holes::Pages,
             reused_in: None,
             written: 0,
             flushed: 0,
@@ -260,7 +264,7 @@ impl Partial {
     fn leave_spare(&mut self) -> Result<(), PullFailure> {
         let dir = self.reused_in.as_ref().ok_or(PullFailure::Disk)?;
         let file = dir.create_anew(&self.name).map_err(failure)?;
-        copy(&self.file, &file, self.size).map_err(|error| io_failure(&error))?;
+        copy(&self.file, &file, self.size, self.holes).map_err(|error| io_failure(&error))?;
         self.file = file;
         Ok(())
     }
@@ -295,6 +299,11 @@ impl Partial {
         self.file
     }
 
+    /// Chooses the holes of the bytes that are written from now on, by where the content will be placed.
+    pub(crate) fn write_for(&mut self, zone: Zone) {
+        self.holes = if zone.is_service() { Holes::Spans } else { Holes::Pages };
+    }
+
     /// Appends bytes.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), PullFailure> {
         self.write_at(bytes, self.written)?;
@@ -308,15 +317,15 @@ impl Partial {
             // Its size is not set ahead, so a hole at its end would be missing.
             self.file.write_all_at(bytes, offset)
         } else if self.is_reused() {
-            match self.file.update_at(bytes, offset) {
+            match self.file.update_at(bytes, offset, self.holes) {
                 Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
                     self.leave_spare()?;
-                    self.file.update_at(bytes, offset)
+                    self.file.update_at(bytes, offset, self.holes)
                 }
                 updated => updated,
             }
         } else {
-            self.file.write_sparse_at(bytes, offset)
+            self.file.write_sparse_at(bytes, offset, self.holes)
         };
         written.map_err(|error| io_failure(&error))
     }

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use pickbox_fs::{Dir, File};
+use pickbox_fs::{Dir, File, Holes};
 use pickbox_types::block_tree::{BLOCK_BYTES, Block};
 use pickbox_types::content_id::ContentId;
 
@@ -46,8 +46,8 @@ impl BlockWriter<'_> {
     /// Writes the collected blocks. The last block of the file is cut to its size, since it was filled with zeros.
     fn flush(&mut self) -> Result<(), PatchError> {
         let offset = offset_of(self.first);
-        self.file
-            .write_sparse_at(slice_of(&mut self.run, self.size.saturating_sub(offset)), offset)?;
+        let bytes = slice_of(&mut self.run, self.size.saturating_sub(offset));
+        self.file.write_sparse_at(bytes, offset, Holes::Spans)?;
         self.run.clear();
         Ok(())
     }

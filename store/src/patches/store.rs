@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use pickbox_fs::{Dir, File, FolderError, Found};
+use pickbox_fs::{Dir, File, FolderError, Found, Holes};
 use pickbox_types::content_id::ContentId;
 use pickbox_types::name::Name;
 use pickbox_types::thinning::HistorySize;
@@ -405,7 +405,7 @@ impl PatchStore {
             // The history is on another mount, or has no hard links.
             let scratch = self.scratch(&dir);
             let target = scratch.create()?;
-            copy(&file, &target, bytes)?;
+            copy(&file, &target, bytes, Holes::Pages)?;
             target.sync_data()?;
             dir.rename_no_replace(&scratch.name, &dir, &own)?;
         }

@@ -1,6 +1,6 @@
 //! Takes in a file that cannot be renamed into the history, because that is on another mount or the file has other names.
 
-use pickbox_fs::{Dir, FolderError, Properties};
+use pickbox_fs::{Dir, FolderError, Holes, Properties};
 use pickbox_types::content_id::ContentId;
 use pickbox_types::name::Name;
 use pickbox_types::stat::{Kind, Stat};
@@ -28,7 +28,8 @@ impl HistoryStore {
         let write = || {
             let file = dir.create_anew(&scratch)?;
             if !file.clone_from(&original) {
-                copy(&original, &file, stat.size).map_err(|error| self.failure(&error))?;
+                copy(&original, &file, stat.size, Holes::Pages)
+                    .map_err(|error| self.failure(&error))?;
             }
             let properties = Properties { mtime: stat.mtime, ..Properties::OURS };
             let stat = dir.set_properties_ours(&scratch, properties)?;

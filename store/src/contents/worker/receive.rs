@@ -53,6 +53,8 @@ impl ContentWorker {
     ) -> Option<Done> {
         let reserved = self.reserve_unlisted(pull, offset);
         let assembly = self.assemblies.get_mut(&pull)?;
+        // The path of an offered file, and so its zone, is only known after its pull has begun.
+        assembly.partial.write_for(self.machine.zone_of(pull));
         let reason = reserved.and_then(|()| assembly.write(offset, bytes, Some(from))).err()?;
         let size = assembly.partial.size();
         self.abandon(pull);
@@ -184,6 +186,7 @@ impl ContentWorker {
 
     fn step_assembly(&mut self, pull: PullKey, now: Duration) {
         let Some(mut assembly) = self.assemblies.remove(&pull) else { return };
+        assembly.partial.write_for(self.machine.zone_of(pull));
         let results = self.with_buffer(|worker, buffer| {
             // Hashing catches up first. Then the chunks that the search copies need not be read back.
             let may_search = !assembly.can_advance() && worker.may_search(pull, &assembly, now);

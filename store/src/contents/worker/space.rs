@@ -62,9 +62,11 @@ impl ContentWorker {
         size: u64,
         reservation: Reservation,
     ) -> Result<Partial, PullFailure> {
-        self.with_space(reservation.bytes(size), |worker| {
+        let mut partial = self.with_space(reservation.bytes(size), |worker| {
             Partial::create_with(&worker.parts.staging, pull, size, reservation)
-        })
+        })?;
+        partial.write_for(self.machine.zone_of(pull));
+        Ok(partial)
     }
 
     /// Creates the file for a content of which only the length is known.

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_fs::File;
+use pickbox_fs::{File, Holes};
 use pickbox_types::content_id::ContentId;
 use pickbox_types::files::{DRAFT_PIECE_BYTES_MAX, DraftId, FileAnswer, FileRefusal};
 use pickbox_types::name::Name;
@@ -221,7 +221,7 @@ impl Drafts {
             return Err(Answer::File(FileAnswer::Not(FileRefusal::NoDraft)));
         };
         // Writes only the pages that differ, so that a clone goes on sharing the others.
-        let mut written = draft.file.update_at(piece, fill.range.offset);
+        let mut written = draft.file.update_at(piece, fill.range.offset, Holes::Pages);
         if fill.range.is_last() {
             // Sets the exact size: the file that was cloned may be longer, and zeros at the end may have been left a
             // hole.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pickbox_fs::{Dir, File};
+use pickbox_fs::{Dir, File, Holes};
 use pickbox_types::name::Name;
 use pickbox_types::record::{FileId, Record};
 use pickbox_types::stat::Stat;
@@ -178,6 +178,7 @@ fn copy_of(live: &LiveFile, to: &File) -> bool {
         // clone is dropped: a copy starts again with a few extents.
         !Reading::Copy.beats_clone(live.size(), clone_time)
     });
-    let is_made = is_cloned || (to.resize(0).is_ok() && copy(live.file(), to, live.size()).is_ok());
+    let is_made = is_cloned
+        || (to.resize(0).is_ok() && copy(live.file(), to, live.size(), Holes::Spans).is_ok());
     is_made && live.look().is_ok()
 }

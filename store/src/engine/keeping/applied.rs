@@ -4,6 +4,7 @@
 //! overwrites the file. So small contents are copied from the entry into the history's *packs* when they arrive. A
 //! displaced content that a snapshot *pins* (needs) is looked for later, and fetched if this node lacks it.
 
+use pickbox_fs::Holes;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::history_rows::HistoryRow;
 use pickbox_types::name::Name;
@@ -97,7 +98,7 @@ impl Engine {
         let Ok(spare) = staging.create_anew(&name) else { return };
         // A reflink shares the blocks, and is quick at any size.
         let is_copied = spare.clone_from(&source)
-            || (size <= COPIED_BYTES_MAX && copy(&source, &spare, size).is_ok());
+            || (size <= COPIED_BYTES_MAX && copy(&source, &spare, size, Holes::Pages).is_ok());
         // The copy is only a precaution, so a failure is no error.
         if !(is_copied && self.keep_in_history(&name, content)) {
             let _ = self.disk.staging.unlink(&name);

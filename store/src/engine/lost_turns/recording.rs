@@ -6,7 +6,7 @@
 
 use std::error::Error;
 
-use pickbox_fs::{Dir, Folder, FolderError, Found, free_bytes};
+use pickbox_fs::{Dir, Folder, FolderError, Found, Holes, free_bytes};
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::record::{Attributes, Body};
 use pickbox_types::stat::{Kind, Stat};
@@ -171,7 +171,7 @@ fn copy_file(from: &Dir, name: &Name, to: &Dir, kept: &Name) -> Result<KeptFile,
     }
     let target = to.create_new(kept)?;
     if !target.clone_from(&original) {
-        copy(&original, &target, size).inspect_err(|_| drop(to.unlink(kept)))?;
+        copy(&original, &target, size, Holes::Pages).inspect_err(|_| drop(to.unlink(kept)))?;
     }
     Ok(KeptFile { size, mtime: target.stat()?.mtime })
 }

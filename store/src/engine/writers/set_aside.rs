@@ -7,7 +7,7 @@
 
 use std::path::PathBuf;
 
-use pickbox_fs::{Dir, File, FolderError, Found};
+use pickbox_fs::{Dir, File, FolderError, Found, Holes};
 use pickbox_types::alarm::Alarm;
 use pickbox_types::name::{DEPTH_MAX, Name, RelPath};
 use pickbox_types::problem_kind::ProblemKind;
@@ -81,7 +81,8 @@ pub(in crate::engine) fn keep(
         Err(FolderError::Blocked { .. } | FolderError::Other { .. }) if stat.kind == Kind::File => {
             let original: File = from.open_read(name)?;
             let target: File = to.create_new(kept)?;
-            let copied = copy(&original, &target, stat.size).map_err(|error| failure(to, &error));
+            let copied = copy(&original, &target, stat.size, Holes::Pages)
+                .map_err(|error| failure(to, &error));
             // A part of a file must not pass for the whole.
             copied.inspect_err(|_| drop(to.unlink(kept)))
         }

@@ -9,6 +9,7 @@ use pickbox_types::name::RelPath;
 use pickbox_types::sqlite::{HEADER_BYTES, example_database};
 
 use super::rig::{Cluster, MIB, name};
+use crate::contents::ContentCommand;
 use crate::contents::chunks::tests::noise;
 use crate::contents::costs::{HASHED, SYNCS};
 use crate::contents::worker::TurnResult;
@@ -146,4 +147,24 @@ fn holes_are_neither_read_nor_reserved() {
     }
     assert!(copied()[0] - before < 8 * MIB, "{} bytes read", copied()[0] - before);
     cluster.assert_staged(2, &fs::read(cluster.path(1, "folder").join("image")).unwrap());
+}
+
+#[test]
+fn only_the_file_of_a_service_gets_the_space_around_its_pages() {
+    const SPAN: usize = 64 * 1024;
+    let mut cluster = Cluster::new(2);
+    let service = RelPath::new("service").unwrap();
+    for id in [1, 2] {
+        fs::create_dir(cluster.path(id, "folder").join("service")).unwrap();
+        cluster.command(id, ContentCommand::Zones([service.clone()].into_iter().collect()));
+    }
+    let mut space_of = |path: &str, byte: u8| {
+        let mut scattered = vec![0; 32 * SPAN];
+        scattered.iter_mut().step_by(SPAN).for_each(|first| *first = byte);
+        cluster.share(1, path, &scattered);
+        let placed = fs::metadata(cluster.path(2, "folder").join(path)).unwrap();
+        usize::try_from(placed.blocks() * 512).unwrap()
+    };
+    assert!(space_of("image", 1) < 4 * SPAN);
+    assert!(space_of("service/table", 2) >= 32 * SPAN);
 }

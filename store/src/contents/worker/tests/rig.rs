@@ -387,7 +387,8 @@ impl Cluster {
 
     pub(super) fn write(&self, id: u64, file: &str, bytes: &[u8]) -> Stat {
         fs::write(self.path(id, "folder").join(file), bytes).unwrap();
-        self.open(id, "folder").dir(&RelPath::root()).unwrap().stat(&name(file)).unwrap()
+        let (directory, name) = RelPath::new(file).unwrap().split().unwrap();
+        self.open(id, "folder").dir(&directory).unwrap().stat(&name).unwrap()
     }
 
     pub(super) fn offer(&self, id: u64, ticket: u64, file: &str, expect: Stat, nodes: u64) {
